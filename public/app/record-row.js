@@ -55,6 +55,7 @@ function fillBody(container, record, { name, segment, mode, size }) {
     record.segment === undefined ? null : ["Segment", element("a", { href: streamHref(name, { segment }) }, String(segment))],
     ["Offset", element("a", { href: streamHref(name, { segment, from: record.seq }) }, String(record.seq))],
     ["Time", formatInstant(record.timestamp)],
+    record.event_time === undefined ? null : ["Event time", formatInstant(record.event_time)],
     ["Size", formatBytes(size)],
     keyOf(record) === null ? null : ["Key", keyOf(record)],
     ...(record.headers ?? []).map((header) => [header.name, headerValue(header)]),

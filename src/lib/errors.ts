@@ -34,6 +34,7 @@ export type ErrorCode =
   | "invalid_ticket" // a payload ticket that this cluster did not issue
   | "expired_ticket"
   | "foreign_ticket" // a payload ticket of another stream or topic
+  | "unsupported_encoding" // a request's `Content-Encoding`
   | "method_not_allowed"
   | "unauthenticated" // the token is missing, unknown, revoked, expired, or not for this listener
   | "permission_denied" // the token's scope does not allow the request

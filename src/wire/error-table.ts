@@ -46,6 +46,7 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   invalid_ticket: exposed(403, "invalid_ticket"),
   expired_ticket: exposed(403, "expired_ticket"),
   foreign_ticket: exposed(403, "foreign_ticket"),
+  unsupported_encoding: exposed(415, "unsupported_encoding"),
   method_not_allowed: exposed(405, "method_not_allowed"),
   unauthenticated: exposed(401, "unauthenticated"),
   permission_denied: exposed(403, "permission_denied"),

@@ -30,6 +30,7 @@ test("wire codes and statuses match the protocol", () => {
     invalid_ticket: "403 invalid_ticket",
     expired_ticket: "403 expired_ticket",
     foreign_ticket: "403 foreign_ticket",
+    unsupported_encoding: "415 unsupported_encoding",
     method_not_allowed: "405 method_not_allowed",
     unauthenticated: "401 unauthenticated",
     permission_denied: "403 permission_denied",

@@ -5,6 +5,7 @@ import hashlib
 import os
 import threading
 import time
+from datetime import date, datetime, timedelta, timezone
 
 import pytest
 import urllib3
@@ -20,6 +21,37 @@ def stream(pico, name):
 
 def texts(reader):
     return [record.text for record in reader]
+
+
+NOON = datetime(2024, 3, 1, 12, tzinfo=timezone.utc)
+
+
+def test_event_times_come_back_and_survive_another_append(stream):
+    noon = NOON.timestamp()
+    stream.append("a", event_time=NOON.astimezone(timezone(timedelta(hours=2))), create=True)
+    stream.append("b")
+    stream.append_many([{"at": noon + index / 1000} for index in range(1000)], event_time=lambda value: value["at"])
+    asyncio.run(stream.append_async("c", event_time=0))
+    records = list(stream.read())
+    assert [record.event_time for record in records] == [noon, None, *((noon * 1000 + index) / 1000 for index in range(1000)), 0]
+    seq = stream.append(records[9].body, event_time=records[9].event_time)
+    assert next(iter(stream.read(seq))).event_time == records[9].event_time
+
+
+@pytest.mark.parametrize(
+    ("event_time", "error", "message"),
+    [
+        (NOON.replace(tzinfo=None), ValueError, "no time zone"),
+        (1_709_294_400_000, ValueError, "looks like milliseconds"),
+        (-1, ValueError, "before 1970"),
+        ("2024-03-01T12:00:00Z", TypeError, "fromisoformat"),
+        (date(2024, 3, 1), TypeError, "pass a datetime"),
+        (float("nan"), TypeError, "pass a datetime"),
+    ],
+)
+def test_an_ambiguous_event_time_is_refused(stream, event_time, error, message):
+    with pytest.raises(error, match=message):
+        stream.append("a", event_time=event_time)
 
 
 def test_records_come_back_as_they_were_appended(stream):

@@ -29,12 +29,12 @@ import { readPart } from "../streams/part-flags.ts";
 import { readRecordFlags } from "./record-flags.ts";
 
 /** These describe an input of lines. */
-export const LINE_FLAGS = ["--key-field", "--batch", "--from-line", "--encoding"] as const;
+export const LINE_FLAGS = ["--key-field", "--event-time-field", "--batch", "--from-line", "--encoding"] as const;
 
 export async function appendFile({ operands: [name = ""], values, self }: CommandCall, file: RawValue): Promise<number> {
   const settings = await readClientSettings(values, self);
   if (settings.protocol === "ds") throw unsupported("--file: Durable Streams has no payloads; use --protocol pico");
-  for (const flag of LINE_FLAGS) values.assertAtMostOne(["--file", flag]);
+  for (const flag of [...LINE_FLAGS, "--event-time"]) values.assertAtMostOne(["--file", flag]);
   const { key, headers } = readRecordFlags(values, settings.protocol);
   const part = readPart(values);
   const progress = new ProgressLine(self);

@@ -17,6 +17,7 @@ import { appendTombstone } from "./append-tombstone.ts";
 import { AppendHints } from "./hints.ts";
 import { ENCODING_FLAG, INPUT_ENCODINGS } from "./input-encoding.ts";
 import { RECORD_FLAGS, readRecordFlags } from "./record-flags.ts";
+import { readTimeFlags, TIME_FLAGS } from "./record-time.ts";
 import { AppendRun, AppendStopped } from "./run.ts";
 
 /** The size of the producer id pool that all runs share. It is bounded because a stream remembers each id for days. */
@@ -31,7 +32,7 @@ export const APPEND_COMMAND: CommandDetails = {
       "line. Memory use is bounded for any input size.",
     "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines are skipped, " +
       "and anything else stops the command with its line number.",
-    "With --key-field, the input is read as JSON on a stream of any type, and a value without that field stops the command.",
+    "With --key-field or --event-time-field, the input is read as JSON on a stream of any type, and a value without that field stops the command.",
     'Acknowledgements go to stderr, for example "start=0 next=1": the position of the first record, and the position after the last. ' +
       "There is one per record, or with --batch N one per request of up to N records. If stderr is a terminal and stdin is not, a " +
       "progress line and one final acknowledgement are shown instead.",
@@ -47,6 +48,7 @@ export const APPEND_COMMAND: CommandDetails = {
     defineCallFlag("--file", "PATH", "upload this file as a payload, and append one record that refers to it", null),
     defineCallFlag("--tombstone", null, "append one record without a body, which deletes --key in a compacted stream", null),
     ...RECORD_FLAGS,
+    ...TIME_FLAGS,
     { ...PARTITION_FLAG, help: "append to this partition of a topic, whatever the keys" },
     defineCallFlag(
       "--content-type",
@@ -66,6 +68,7 @@ export const APPEND_COMMAND: CommandDetails = {
     { line: "pico append /prices --key tea --tombstone", description: "delete a key in a compacted stream" },
     { line: "pico append /videos --file big.mp4 --key u7", description: "append a large file by reference" },
     { line: "pico append /orders --key-field customer.id < orders.jsonl", description: "take each record's key from its JSON value" },
+    { line: "pico append /readings --event-time-field at < old.jsonl", description: "give each record the time in its JSON value" },
     {
       line: "pico append /logs/app --batch 1000 < app.log",
       description: "append a file, with one acknowledgement per 1,000 lines or fewer",
@@ -88,6 +91,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   const isPico = settings.protocol === "pico";
   if (!isPico && batchRecordsMax > 1) throw unsupported(`--batch ${batchRecordsMax}: Durable Streams takes one message per request`);
   const { key, headers } = readRecordFlags(values, settings.protocol);
+  const time = readTimeFlags(values, settings.protocol);
   const contentType = values.text("--content-type")?.text ?? null;
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
@@ -112,6 +116,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
     encoding,
     fromLine,
     key,
+    time,
     allowsEmptyRecords: isPico,
     refusesCarriageReturnEndings: true,
     hints,

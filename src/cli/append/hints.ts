@@ -50,7 +50,8 @@ export class AppendHints {
 
   #append(inputFlags: string): string {
     const headers = this.#values.list("--header").map(({ text }) => ` --header ${shellQuote(text)}`);
-    const recordFlags = this.#repeat("--key", "--key-field", "--partition", "--delay", "--format") + headers.join("");
+    const recordFlags =
+      this.#repeat("--key", "--key-field", "--event-time", "--event-time-field", "--partition", "--delay", "--format") + headers.join("");
     const requestFlags = this.#repeat("--batch", "--content-type", "--retry-sec");
     return `${this.#command}${inputFlags}${recordFlags}${requestFlags}${serverFlags(this.#values)}`;
   }

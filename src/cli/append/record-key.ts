@@ -26,13 +26,18 @@ export function keyOfValue(text: string, field: string, lines: LineRange): strin
   // Parsing rounds a number above 2^53, which would give different ids the same key.
   // Data frames and spreadsheets export the id 7 as 7.0, which must not become another key.
   if (typeof key === "number") return String(findField(JSON.parse(quoteNumbers(text)), field)).replace(/\.0+$/, "");
-  const { firstLine, lastLine } = lines;
+  const name = JSON.stringify(field);
+  throw invalidValue(lines, key === undefined ? describeMissingField(root, name) : describeInvalidKey(name, key));
+}
+
+/** `problem` continues a sentence about the value. */
+export function invalidValue({ firstLine, lastLine }: LineRange, problem: string): InvalidInput {
   const subject = firstLine === lastLine ? `line ${lastLine}` : `the value on lines ${firstLine} to ${lastLine}`;
-  throw new InvalidInput(`${subject} ${describeProblem(root, JSON.stringify(field), key)}`, { kind: "skip", lastLine });
+  return new InvalidInput(`${subject} ${problem}`, { kind: "skip", lastLine });
 }
 
 /** Dots separate the names of nested fields, and a leading dot is optional. A name that itself contains dots takes precedence. */
-function findField(value: unknown, path: string): unknown {
+export function findField(value: unknown, path: string): unknown {
   if (!isObject(value)) return undefined;
   if (Object.hasOwn(value, path)) return value[path];
   for (let dot = path.lastIndexOf("."); dot > 0; dot = path.lastIndexOf(".", dot - 1)) {
@@ -52,13 +57,14 @@ function quoteNumbers(text: string): string {
   });
 }
 
-function describeProblem(root: unknown, field: string, key: unknown): string {
+export function describeMissingField(root: unknown, field: string): string {
   if (Array.isArray(root)) return `is an array, so it has no field ${field} (jq -c '.[]' puts each element on its own line)`;
   if (!isObject(root)) return `is not a JSON object, so it has no field ${field}`;
-  if (key === undefined) {
-    const names = Object.keys(root).map((name) => JSON.stringify(name));
-    return `has no field ${field} (its fields: ${boundedText(names.join(", "), FIELD_LIST_CHARACTERS_MAX) || "none"})`;
-  }
+  const names = Object.keys(root).map((name) => JSON.stringify(name));
+  return `has no field ${field} (its fields: ${boundedText(names.join(", "), FIELD_LIST_CHARACTERS_MAX) || "none"})`;
+}
+
+function describeInvalidKey(field: string, key: unknown): string {
   if (typeof key === "string") return `has an unpaired surrogate in field ${field}, which UTF-8 cannot represent`;
   const kind = key === null ? "null" : Array.isArray(key) ? "an array" : "an object";
   return `has ${kind} in field ${field}, but a key must be a string, a number or a boolean`;

@@ -2,6 +2,7 @@
  * One run of `pico append`: reads and validates lines, and passes them to an idempotent producer, so each becomes a record once
  * and in order. The producer's queue is bounded, and a full queue applies backpressure to the input.
  */
+
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/errors/stream-error.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { CARRIAGE_RETURN } from "../../lib/encoding/ascii.ts";
@@ -17,9 +18,12 @@ import { CLI_LINE_BYTES_MAX, InputLines, type InputOptions } from "./input-lines
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
 import { JsonValues } from "./json-values.ts";
 import { type KeySource, keyOfValue } from "./record-key.ts";
+import { type TimeSource, timeOfValue } from "./record-time.ts";
 
 /** Size of one chunk of input. */
 const CLI_INPUT_BYTES = 256 * KIB;
+
+const NO_TIME: TimeSource = { fixed: null };
 
 /** After an acknowledgement, these codes mean that the stream that stored the lines no longer exists. */
 const STREAM_LOST_CODES: readonly StreamErrorCode[] = ["not_found", "gone", "sequence_gap"];
@@ -40,6 +44,8 @@ export class AppendStopped extends Error {
 export interface AppendRunOptions extends InputOptions {
   readonly input: DataInput;
   readonly key: KeySource;
+  /** @default no record has an event time */
+  readonly time?: TimeSource;
   readonly hints: AppendHints;
   /** False over Durable Streams, which rejects an empty body and an empty JSON array. */
   readonly allowsEmptyRecords: boolean;
@@ -59,7 +65,7 @@ class Interrupted extends Error {}
 export class AppendRun {
   readonly #options: AppendRunOptions;
   readonly #lines: InputLines;
-  /** Null unless the input is JSON: on a JSON stream, or when keys come from a field. */
+  /** Null unless the input is JSON: on a JSON stream, or when keys or times come from a field. */
   #json: JsonValues | null = null;
   #producer: LineProducer | null = null;
   #writtenCount = 0;
@@ -138,14 +144,17 @@ export class AppendRun {
     }
     const source = this.#options.key;
     const key = "field" in source ? keyOfValue(utf8Decoder.decode(record), source.field, { firstLine, lastLine }) : source.fixed;
+    const { time = NO_TIME } = this.#options;
+    const eventTime = "field" in time ? timeOfValue(utf8Decoder.decode(record), time.field, { firstLine, lastLine }) : time.fixed;
     this.#writtenCount += 1;
     this.#pendingLastLines.push(lastLine);
-    await this.#producer.write(record, key);
+    await this.#producer.write(record, key, eventTime);
   }
 
   async #open(firstLine: Uint8Array): Promise<LineProducer> {
     const { producer, isJson } = await this.#unlessFailed(() => this.#options.open(firstLine));
-    if (isJson || "field" in this.#options.key) this.#json = new JsonValues(CLI_LINE_BYTES_MAX);
+    const { key, time = NO_TIME } = this.#options;
+    if (isJson || "field" in key || "field" in time) this.#json = new JsonValues(CLI_LINE_BYTES_MAX);
     return producer;
   }
 

@@ -119,7 +119,7 @@ export class PicoStreamClient implements StreamClient {
       onBatch: ({ start, next }, count) => options.onAck({ count, start, next: start === null ? null : String(next) }),
     });
     const producer: LineProducer = {
-      write: (body, key) => records.write({ key, headers: options.headers, body }),
+      write: (body, key, eventTimeMs) => records.write({ key, headers: options.headers, body, eventTimeMs }),
       flush: () => records.flush(),
       close: () => records.close(),
     };

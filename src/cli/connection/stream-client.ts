@@ -80,8 +80,8 @@ export interface LineTarget {
 }
 
 export interface LineProducer {
-  /** Copies the line into the queue. Resolves once the queue has space for it. `key` must be null over Durable Streams. */
-  write(line: Uint8Array, key: string | null): Promise<void>;
+  /** Copies the line into the queue. Resolves once the queue has space for it. `key` and `eventTime` must be null over Durable Streams. */
+  write(line: Uint8Array, key: string | null, eventTime?: Date | null): Promise<void>;
   /** Resolves when everything written is durable. */
   flush(): Promise<void>;
   close(): Promise<void>;

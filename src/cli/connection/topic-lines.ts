@@ -31,7 +31,7 @@ export async function openTopicLines(topic: PicoTopic, options: LineOptions): Pr
   let lineCount = 0;
   let previousWindow: Promise<unknown> = Promise.resolve();
   const producer: LineProducer = {
-    async write(body, key) {
+    async write(body, key, eventTimeMs) {
       lineCount += 1;
       if (lineCount % WINDOW_LINES === 0) {
         await previousWindow;
@@ -40,7 +40,8 @@ export async function openTopicLines(topic: PicoTopic, options: LineOptions): Pr
       }
       // A line that may be too large is sent while nothing else is pending, so that a rejection identifies it.
       const isLarge = body.length > PRODUCER_BATCH_BYTES;
-      const written = isLarge ? writeAlone({ key, headers, body }) : records.write({ key, headers, body });
+      const record = { key, headers, body, eventTimeMs };
+      const written = isLarge ? writeAlone(record) : records.write(record);
       // After a failure, `flush` rejects once the requests in flight have ended. Only then is it known what is durable.
       await written.catch((error: unknown) => records.flush().then(() => Promise.reject(error)));
     },

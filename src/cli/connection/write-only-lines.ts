@@ -53,7 +53,7 @@ export function openWriteOnlyLines(
     },
   });
   return {
-    write: (body, key) => records.write({ key, headers: options.headers, body }),
+    write: (body, key, eventTimeMs) => records.write({ key, headers: options.headers, body, eventTimeMs }),
     flush: () => records.flush(),
     close: () => records.close(),
   };

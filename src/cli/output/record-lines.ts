@@ -95,9 +95,9 @@ function plainLine(position: number | string, body: Uint8Array): readonly Uint8A
     : [utf8Encoder.encode(`${position}\t<${body.length} bytes>\n`)];
 }
 
-/** Always one line of five tab-separated columns. */
+/** Always one line of five tab-separated columns, and a sixth if the record has an event time. */
 function longLine(record: PicoRecord): string {
-  const { timestampMs, headers } = record;
+  const { timestampMs, eventTimeMs, headers } = record;
   const [key, body] = [shownPart(record, "key"), shownPart(record, "body")];
   const pairs = headers.map(({ name, value }) => `${escapeField(name)}${value === null ? "" : `=${escapeField(value)}`}`);
   const columns = [
@@ -107,5 +107,6 @@ function longLine(record: PicoRecord): string {
     pairs.length === 0 ? "-" : pairs.join(","),
     body === null ? "<null>" : escapeField(body),
   ];
+  if (eventTimeMs !== undefined) columns.push(`event_time=${new Date(eventTimeMs).toISOString()}`);
   return `${columns.join("\t")}\n`;
 }

@@ -37,7 +37,10 @@ export const POSITION_FLAG = defineCallFlag(
 );
 
 export const FORMAT_FLAGS: readonly FlagDefinition[] = [
-  { ...defineCallFlag("--long", null, "print position, time, key, headers and body, with binary data escaped", null), short: "-l" },
+  {
+    ...defineCallFlag("--long", null, "print position, time, key, headers, body and any event time, with binary data escaped", null),
+    short: "-l",
+  },
   defineCallFlag("--json", null, "print one JSON object per record, with binary data in base64", null),
   defineCallFlag("--raw", null, "print only the bodies, byte for byte unless the output is a terminal", null),
   defineCallFlag("--delimiter", DELIMITER_NAMES.join("|"), "what --raw prints after each body", "newline"),

@@ -13,7 +13,7 @@ import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, POSITION_FLAG, SINCE_FLAG } from 
 export const READ_COMMAND: CommandDetails = {
   description: [
     "Prints one line per record: its position, a tab, and its text, or <N bytes> if it is not UTF-8. Stops at the end of the stream, " +
-      "unless --follow is given. --long and --json also show timestamps, keys, headers and binary bodies.",
+      "unless --follow is given. --long and --json also show timestamps, event times, keys, headers and binary bodies.",
     'A topic is read as a whole, each key in order, with SEGMENT:SEQUENCE in the first column. At the end, or on Ctrl-C, "position=..." ' +
       "on stderr is the value for --position that continues the read. --segment or --partition reads one part like a stream.",
     "With --group, the command joins a consumer group, prints its share of the records that the group has not read, and commits what " +

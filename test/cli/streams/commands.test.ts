@@ -166,6 +166,20 @@ describe("append", () => {
     expect(parseLines(await outputOf("read /keyed --json"))).toMatchObject(["x", "y"].map((body) => ({ key: "ké", headers, body })));
   });
 
+  test("--event-time and --event-time-field give records their times, which --long and --json show", async () => {
+    await pico("create /timed");
+    await pico("append /timed --event-time 2024-03-01T14:00:00+02:00", { input: "fixed\n" });
+    const input = '{"at":1709294400001}\n{"at":1709294400}\n';
+    const { errors } = await pico("append /timed --event-time-field at", { input });
+    expect(errors).toContain('line 2 has "1709294400" in field "at", which looks like seconds');
+    expect(errors).toContain("--from-line 3 --event-time-field at");
+    await pico("append /timed --tombstone --key k --event-time 1709294400002");
+    const lines = async (flag: string) => (await pico(`read /timed ${flag}`)).output.trimEnd().split("\n");
+    expect((await lines("--json")).map((line) => JSON.parse(line).event_time)).toEqual([1709294400000, 1709294400001, 1709294400002]);
+    expect((await lines("--long"))[0]).toEndWith("\tfixed\tevent_time=2024-03-01T12:00:00.000Z");
+    expect((await pico("append /timed --event-time 2024-03-01T12:00:00", { input: "a\n" })).errors).toContain("has no time zone");
+  });
+
   test("--key-field stops at a value without the field, and the suggested command keeps the flags", async () => {
     await pico("create /fields");
     const input = '\ufeff{"id":1}\r\n\n{\n"name":2\n}\n{\n "id": "b"\n}\n';

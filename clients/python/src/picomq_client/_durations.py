@@ -52,7 +52,12 @@ def unix_milliseconds(name: str, time: datetime) -> int:
     """Converts a time that the caller has given. `name` is what an error calls it."""
     if not isinstance(time, datetime):
         raise TypeError(f"{name} is {time!r}; pass a datetime, such as datetime.now(timezone.utc) - timedelta(days=7)")
+    check_aware(name, time)
+    return int(time.timestamp() * 1000)
+
+
+def check_aware(name: str, time: datetime) -> None:
+    """Raises `ValueError` for a time without a zone, which could be in UTC or in local time."""
     if time.utcoffset() is None:
         remedy = "add .replace(tzinfo=timezone.utc) if it is in UTC, or .astimezone() if it is in this machine's time"
         raise ValueError(f"{name} is {time}, which has no time zone; {remedy}")
-    return int(time.timestamp() * 1000)

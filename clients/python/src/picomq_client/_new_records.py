@@ -16,10 +16,15 @@ BATCH_RECORDS_MAX = 1000
 #: A request stays below 1 MiB, which is the default limit of many gateways, unless it has a single larger record.
 BATCH_BYTES_MAX = 1008 * 1024
 NULL_LENGTH = -1
+#: In place of the key's length, announces an event time.
+EVENT_TIME_MARK = -2
 
 
-def encode_record(body: bytes, key: str | bytes | None, headers: Sequence[tuple[str, str | bytes | None]]) -> bytes:
-    parts = [_encode_field("the key", resolve_text(key)), struct.pack(">I", len(headers))]
+def encode_record(
+    body: bytes, key: str | bytes | None, headers: Sequence[tuple[str, str | bytes | None]], event_time_ms: int | None = None
+) -> bytes:
+    parts = [] if event_time_ms is None else [struct.pack(">iq", EVENT_TIME_MARK, event_time_ms)]
+    parts += [_encode_field("the key", resolve_text(key)), struct.pack(">I", len(headers))]
     for name, value in headers:
         if not isinstance(name, str):
             raise TypeError(f"the name of a header is {name!r}; pass a str")

@@ -7,6 +7,7 @@ import json
 import re
 from typing import Any
 
+from ._durations import optional_seconds
 from ._http.transport import Transport
 from ._json import Document
 from ._payload import Payload
@@ -23,6 +24,7 @@ class Record(HasBody[Body_co]):
         seq: Its number in its stream, or in its segment of a topic.
         segment: The segment or partition of a topic that holds it, or None in a stream.
         timestamp: When the server stored it, in seconds since 1970.
+        event_time: The time that its sender gave it, in seconds since 1970, or None.
         body: Its bytes, or None for a tombstone.
         key: Its key, or None. It is `bytes` only if it is not UTF-8.
         headers: Its headers, whose values are like the key. Of several with one name, the last counts.
@@ -33,6 +35,7 @@ class Record(HasBody[Body_co]):
         self.seq: int = document["seq"]
         self.segment: int | None = document.get("segment")
         self.timestamp: float = document["timestamp"] / 1000
+        self.event_time: float | None = optional_seconds(document.get("event_time"))
         self.body: bytes | None = read_body(document)
         self.key: str | bytes | None = text_or_bytes(document, "key")
         self.headers: dict[str, str | bytes | None] = read_headers(document)

@@ -1,4 +1,5 @@
 /** Responses of the Durable Streams protocol: status codes, plain-text errors and stream state headers. */
+
 import { closedAt } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
@@ -9,6 +10,7 @@ import { preflightHeaders } from "../routes/preflight.ts";
 import { allowedMethods } from "../routes/table.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
+import { ACCEPTED_ENCODINGS } from "../server/request-decoder.ts";
 import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
 
 const SETTING_HEADERS = settingHeaderList(DURABLE_STREAMS_HEADERS);
@@ -91,6 +93,9 @@ function errorHeaders(exchange: Exchange, { errorCode, details }: Rejection): Re
       break;
     case "fenced":
       head["Producer-Epoch"] = String(details.producerEpoch);
+      break;
+    case "unsupported_encoding":
+      head["accept-encoding"] = ACCEPTED_ENCODINGS;
       break;
     case "method_not_allowed":
       head.allow = allowedMethods(exchange);

@@ -10,6 +10,7 @@ import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-header
 import { preflightHeaders } from "../routes/preflight.ts";
 import { allowedMethods, findRoute } from "../routes/table.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
+import { ACCEPTED_ENCODINGS } from "../server/request-decoder.ts";
 import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
 import { describePartsByField } from "./stored-parts.ts";
 
@@ -104,6 +105,9 @@ function errorHeaders(exchange: Exchange, { errorCode, details }: Rejection): Re
     case "offset_gone":
       if (details.position === undefined) head["Pico-Start-Seq"] = String(details.start);
       else head["Pico-Position"] = String(details.position);
+      break;
+    case "unsupported_encoding":
+      head["accept-encoding"] = ACCEPTED_ENCODINGS;
       break;
     case "method_not_allowed":
       head.allow = allowedMethods(exchange);

@@ -18,6 +18,7 @@ import { onNamedStreams } from "../access/permissions.ts";
 import { bodyOfStream } from "../server/broken-body.ts";
 import { absoluteName, type ResponseHeaders, reachedAt } from "../server/exchange.ts";
 import { ifRangeHolds, isNotModified } from "../server/preconditions.ts";
+import { rejectContentEncoding } from "../server/request-decoder.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { Call } from "./framework/call.ts";
 import { ANY_CONTENT, Bytes, failure, header, invalid, type ParameterSpec } from "./framework/operation-spec.ts";
@@ -169,6 +170,7 @@ const upload = route({
   async handle({ context: { payloads, bodies }, exchange, params: { path }, respond }) {
     const ticket = exchange.headers[PICO_HEADERS.payload];
     if (!ticket) throw new PicoError("invalid_ticket", "header Pico-Payload is missing; send the headers that the reservation lists");
+    rejectContentEncoding(exchange.headers);
     const { length, chunks } = bodies.stream(exchange);
     await payloads.upload({ path, ticket, sizeBytes: length, chunks });
     return respond(200);

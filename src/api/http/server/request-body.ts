@@ -8,6 +8,9 @@
  * Declared lengths may use only a share of the budget; beyond that, small bodies are read like large ones. Each token gets only a
  * fair share of it.
  *
+ * A compressed body is forwarded as it came, and decoded by the node that serves it. From then on the request looks as if it had been
+ * sent uncompressed, so the size limit, the budget and the token's limits apply to the decoded bytes.
+ *
  * A large append waits for a full upload backlog before it is parsed. Parsing and rejecting the retries of many clients would otherwise
  * take nearly all of the event loop, and starve the upload that makes room for them. A small append or job waits in the same line, or
  * Kafka's producers, which also wait, would take all the room that an upload makes.
@@ -26,8 +29,9 @@ import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { KIB } from "../../../lib/units.ts";
 import { parseStrictSize } from "../../../wire/integers.ts";
-import { type Exchange, holderOf, releaseUnreadBody } from "./exchange.ts";
+import { dropBody, type Exchange, holderOf, releaseUnreadBody } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";
+import { type ContentEncoding, contentEncodingOf, RequestDecoder } from "./request-decoder.ts";
 
 /** Settlements and commits may exceed the budget by this share, so that a flood of appends does not stop consumers. */
 const SETTLE_RESERVE_SHARE = 1 / 8;
@@ -53,7 +57,8 @@ const DECLARED_SHARE = 1 / 4;
 /** Bodies that are only forwarded are kept in memory while no more than this share of the budget is in use. */
 const KEPT_SHARE = 1 / 2;
 
-type Purpose = "serve" | "forward";
+/** A body is decoded, and waits for the upload backlog, only if it is read to be served. */
+type Purpose = "serve" | "keep";
 
 /** A request body to forward. */
 export interface BodyChunks {
@@ -84,6 +89,7 @@ export class RequestBodies {
   readonly #memory: GarbageMeter | undefined;
   readonly #engine: RequestBodiesOptions["engine"];
   readonly #tooLargeRemedy: string;
+  readonly #decoder = new RequestDecoder();
   readonly #shares = new FairShares();
   #httpBytes = 0;
   readonly #kafkaShares = new FairShares();
@@ -144,7 +150,7 @@ export class RequestBodies {
 
   /**
    * Reads the whole body and stores it in the exchange. It counts against the budget until `dropBody`. Throws
-   * `payload_too_large`, `unavailable` if the budget is exhausted, `bad_request` for a compressed body, and `unauthenticated` if the
+   * `payload_too_large`, `unavailable` if the budget is exhausted, `unsupported_encoding` or `bad_request` for a body that cannot be decoded, and `unauthenticated` if the
    * token has ended meanwhile. The body may exceed the size limit by `extraBytes`, which lowers the limit if negative.
    */
   read(exchange: Exchange, extraBytes = 0): MaybePromise<Uint8Array> {
@@ -157,8 +163,11 @@ export class RequestBodies {
   }
 
   #read<T>(exchange: Exchange, use: (body: Uint8Array) => MaybePromise<T>, extraBytes: number, purpose: Purpose): MaybePromise<T> {
-    if (exchange.body !== null) return use(exchange.body);
     const bytesMax = this.bytesMax + extraBytes;
+    const encoding = purpose === "serve" ? contentEncodingOf(exchange.headers) : null;
+    if (encoding !== null)
+      return this.#readDecoded(exchange, encoding, extraBytes).then((body) => this.#deliver(exchange, body, use, purpose));
+    if (exchange.body !== null) return use(exchange.body);
     const length = this.#checkedLength(exchange, bytesMax);
     if (length === 0 || (length === null && exchange.request.body === null)) return use(EMPTY_BYTES);
     exchange.isBodyUsed = true;
@@ -171,6 +180,28 @@ export class RequestBodies {
     const { body } = exchange.request;
     if (body === null) return use(EMPTY_BYTES);
     return this.#readCounted(exchange, body, length, bytesMax).then((bytes) => this.#deliver(exchange, bytes, use, purpose));
+  }
+
+  async #readDecoded(exchange: Exchange, encoding: ContentEncoding, extraBytes: number): Promise<Uint8Array> {
+    const bytes = await this.#read(exchange, (body) => body, extraBytes, "keep");
+    if (bytes.length === 0) return bytes;
+    const bytesMax = this.bytesMax + extraBytes;
+    const headers: Record<string, string | undefined> = exchange.headers;
+    const admit = (sizeBytes: number): void => {
+      const chargedBytes = Math.max(sizeBytes, bytes.length);
+      chargeAppend(exchange, chargedBytes - bytes.length);
+      headers["content-length"] = String(chargedBytes);
+      this.#memory?.noteGarbage(sizeBytes + bytes.length);
+      if (sizeBytes > bytesMax) throw tooLarge(bytesMax, sizeBytes, `that is its decoded size; ${this.#tooLargeRemedy}`);
+      // The budget may not have room for both forms of the largest body. Only the one that is being decoded exceeds it.
+      dropBody(exchange);
+      this.#reserve(exchange, sizeBytes);
+      const holder = holderOf(exchange);
+      exchange.releaseBody = () => this.charge(-sizeBytes, holder);
+    };
+    const body = await this.#decoder.decode({ encoding, bytes, bytesMax, admit, signal: exchange.request.signal });
+    delete headers["content-encoding"];
+    return body;
   }
 
   #deliver<T>(exchange: Exchange, body: Uint8Array, use: (body: Uint8Array) => MaybePromise<T>, purpose: Purpose): MaybePromise<T> {
@@ -203,7 +234,7 @@ export class RequestBodies {
     if (!this.#shares.allows(holderOf(exchange), neededBytes, this.#bytesInFlightMax - this.#usedBytes)) return;
     this.#bytesBeingKept += sizeBytes;
     try {
-      const { length } = await this.#read(exchange, (body) => body, 0, "forward");
+      const { length } = await this.#read(exchange, (body) => body, 0, "keep");
       // It cannot be freed like a stored body, because a socket may still refer to it.
       if (length > SMALL_BYTES_MAX) this.#memory?.noteGarbage(length);
     } finally {
@@ -226,7 +257,7 @@ export class RequestBodies {
     return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body, length) };
   }
 
-  /** Returns a body that is not held in memory, so neither the size limit nor the budget applies. Throws `bad_request` as `read` does. */
+  /** Returns a body that is not held in memory, so neither the size limit nor the budget applies. It is not decoded. */
   stream(exchange: Exchange): BodyChunks {
     const length = this.#checkedLength(exchange, Number.MAX_SAFE_INTEGER);
     const { body } = exchange.request;
@@ -236,26 +267,16 @@ export class RequestBodies {
 
   /** Returns the declared length, or null if there is none. Throws if the headers rule out reading the body. */
   #checkedLength({ headers }: Exchange, bytesMax: number): number | null {
-    const encoding = headers["content-encoding"];
-    if (encoding !== undefined && encoding !== "" && encoding.toLowerCase() !== "identity") {
-      throw new PicoError("bad_request", "header Content-Encoding: bodies are stored as sent; send this one uncompressed", {
-        what: "content-encoding",
-      });
-    }
-    return this.#lengthOf(headers["content-length"], bytesMax);
-  }
-
-  #canReserveUpFront(length: number): boolean {
-    return length <= SMALL_BYTES_MAX && this.#bytesDeclared + length <= this.#bytesInFlightMax * DECLARED_SHARE;
-  }
-
-  /** Parses `Content-Length`. Returns null if it is absent. */
-  #lengthOf(text: string | undefined, bytesMax: number): number | null {
+    const text = headers["content-length"];
     if (text === undefined) return null;
     const length = parseStrictSize(text);
     if (length === null) throw new PicoError("bad_request", "header Content-Length is not a number", { what: "content-length" });
     if (length > bytesMax) throw tooLarge(bytesMax, length, this.#tooLargeRemedy);
     return length;
+  }
+
+  #canReserveUpFront(length: number): boolean {
+    return length <= SMALL_BYTES_MAX && this.#bytesDeclared + length <= this.#bytesInFlightMax * DECLARED_SHARE;
   }
 
   #readWhole<T>(exchange: Exchange, length: number, use: (body: Uint8Array) => MaybePromise<T>, purpose: Purpose): Promise<T> {
@@ -279,7 +300,7 @@ export class RequestBodies {
   async *#singleChunk(exchange: Exchange, length: number): AsyncGenerator<Uint8Array> {
     exchange.isBodyUsed = true;
     chargeAppend(exchange, length);
-    yield await this.#readWhole(exchange, length, (body) => body, "forward");
+    yield await this.#readWhole(exchange, length, (body) => body, "keep");
   }
 
   async *#countedChunks(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null): AsyncGenerator<Uint8Array> {

@@ -10,6 +10,7 @@ import type { Exchange } from "../../http/server/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../http/server/listener.ts";
 import { admitRequest } from "../../http/server/metering.ts";
 import type { RequestBodies } from "../../http/server/request-body.ts";
+import { rejectContentEncoding } from "../../http/server/request-decoder.ts";
 import { DOCUMENT_BYTES, withPermit } from "../../http/server/request-permits.ts";
 import { budgetOf, sentCheckOf } from "../../http/server/response-budget.ts";
 import { ACTIONS, trafficOf } from "../actions/table.ts";
@@ -136,6 +137,7 @@ class SqsProtocol implements PipelineProtocol {
 
   async #readBody(exchange: Exchange): Promise<Uint8Array> {
     const { bodies, requestBytesMax } = this.deps;
+    rejectContentEncoding(exchange.headers);
     try {
       return await bodies.read(exchange, Math.min(0, SQS_REQUEST_BYTES_MAX - requestBytesMax));
     } catch (error) {

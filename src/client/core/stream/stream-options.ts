@@ -38,9 +38,9 @@ export interface StreamOptions extends Compaction, RecordFormats, Protection {
   readonly compactRetention: "apply" | "ignore" | null;
   /** The largest batch that a Kafka producer may send. 1,048,588 by default. */
   readonly kafkaMaxMessageBytes: number;
-  /** With `LogAppendTime`, the time of the append replaces the timestamps that Kafka producers send. `CreateTime` by default. */
+  /** With `LogAppendTime`, the time of the append replaces the event times of records. `CreateTime` by default. */
   readonly kafkaTimestampType: "CreateTime" | "LogAppendTime";
-  /** How far a Kafka producer's timestamps may be ahead of the server's clock. An hour by default. */
+  /** How far event times, which are Kafka's timestamps, may be ahead of the server's clock. An hour by default. */
   readonly kafkaTimestampAheadMs: number;
 }
 

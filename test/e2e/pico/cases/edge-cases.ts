@@ -89,12 +89,12 @@ export const edgeCases: CaseList = [
   },
   {
     topics: ["errors and limits"],
-    name: "a compressed body is rejected with an error that names Content-Encoding",
+    name: "a body in an unknown encoding is rejected with an error that names Content-Encoding",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
-      const response = await pico.post(name, new Uint8Array(Bun.gzipSync("x")), { "content-encoding": "gzip" });
-      rejected(response, 400, "bad_request");
+      const response = await pico.post(name, new Uint8Array(Bun.gzipSync("x")), { "content-encoding": "br" });
+      rejected(response, 415, "unsupported_encoding");
       matches(response.text, /Content-Encoding/i, "message");
     },
   },

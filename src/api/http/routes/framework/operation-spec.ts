@@ -113,5 +113,16 @@ export const TOO_LARGE = failure(
   "internal",
   "request body has 33554433 bytes or more, the limit is 33554432",
 );
+export const UNSUPPORTED_ENCODING = failure(
+  "`Content-Encoding` is neither `gzip` nor `zstd`",
+  "unsupported_encoding",
+  'header Content-Encoding: "br" is not supported; compress the body once with gzip or zstd, or send it uncompressed',
+);
+export const CONTENT_ENCODING: ParameterSpec = {
+  name: "Content-Encoding",
+  in: "header",
+  description: "`gzip` or `zstd`, if the body is compressed. The size limit applies to the decoded bytes.",
+  schema: t.String(),
+};
 /** The 413 of a family that keeps the default limit. */
 export const JSON_TOO_LARGE = { ...TOO_LARGE, description: "The body is larger than 16 KiB" };

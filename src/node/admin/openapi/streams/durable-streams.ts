@@ -10,6 +10,7 @@ import type { BodySpec, HeaderSpec, ResponseSpec } from "../../../../api/http/ro
 import {
   ANY_CONTENT,
   Bytes,
+  CONTENT_ENCODING,
   type Failure,
   GONE,
   header,
@@ -19,6 +20,7 @@ import {
   REDIRECT,
   RETRY_AFTER,
   TOO_LARGE,
+  UNSUPPORTED_ENCODING,
 } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { routeOperations } from "./routes.ts";
 import { filesParameter, settingResponseHeaders } from "./setting-fields.ts";
@@ -128,6 +130,7 @@ function createSpec(): StreamOperation["spec"] {
       IF_MATCH,
       IF_NONE_MATCH,
       ...parametersOf(durableStreamsCreateHeaders),
+      CONTENT_ENCODING,
       ...TOPIC.createParameters,
       EXISTING,
       filesParameter("Stream"),
@@ -148,6 +151,7 @@ function createSpec(): StreamOperation["spec"] {
       ),
       410: describeFailure(GONE),
       413: describeFailure(TOO_LARGE),
+      415: describeFailure(UNSUPPORTED_ENCODING),
     },
   };
 }
@@ -159,7 +163,14 @@ function appendSpec(): StreamOperation["spec"] {
     description:
       "The response is sent once the data is durable. `Stream-Closed: true` closes the stream after the data, if there is any. " +
       "This protocol has no keys, so a request to a whole topic goes to one of its segments, which the response names.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsAppendHeaders), ...TOPIC.appendParameters],
+    parameters: [
+      NAME_PARAMETER,
+      IF_MATCH,
+      IF_NONE_MATCH,
+      ...parametersOf(durableStreamsAppendHeaders),
+      CONTENT_ENCODING,
+      ...TOPIC.appendParameters,
+    ],
     body: DATA_BODY,
     responses: {
       ...STREAM_RESPONSES,
@@ -201,6 +212,7 @@ function appendSpec(): StreamOperation["spec"] {
       ),
       410: describeFailure(GONE),
       413: describeFailure(TOO_LARGE),
+      415: describeFailure(UNSUPPORTED_ENCODING),
       429: errorSpec("The stream has reached its producer limit", "the stream has 10000 producers, and its node has no room for more"),
     },
   };

@@ -14,6 +14,11 @@ const NewRecord = t.Object(
     headers: Omissible(t.Array(NewHeader, { maxItems: RECORD_HEADERS_MAX })),
     body: Omissible(t.String()),
     body_b64: Omissible(Base64),
+    event_time: Omissible(
+      t.Union([t.Integer({ minimum: 0 }), t.String({ format: "date-time" })], {
+        description: "When it happened, in Unix milliseconds or RFC 3339. Kafka's consumers get it as the record's timestamp",
+      }),
+    ),
     payload: t.Optional(t.Unknown({ description: "The ticket of an uploaded payload, in place of a body" })),
   },
   { $id: "NewRecord" },

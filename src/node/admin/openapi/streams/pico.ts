@@ -3,7 +3,17 @@
 import { Type as t } from "@sinclair/typebox";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../../../api/http/pico/schemas.ts";
 import type { BodySpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
-import { Bytes, GONE, header, NOT_FOUND, Offset, RATE_LIMITED, TOO_LARGE } from "../../../../api/http/routes/framework/operation-spec.ts";
+import {
+  Bytes,
+  CONTENT_ENCODING,
+  GONE,
+  header,
+  NOT_FOUND,
+  Offset,
+  RATE_LIMITED,
+  TOO_LARGE,
+  UNSUPPORTED_ENCODING,
+} from "../../../../api/http/routes/framework/operation-spec.ts";
 import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../domain/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
@@ -67,6 +77,13 @@ const KEY_PARAMETER: ParameterSpec = {
   schema: t.String(),
 };
 
+const EVENT_TIME_PARAMETER: ParameterSpec = {
+  name: "Pico-Event-Time",
+  in: "header",
+  description: "The record's event time in Unix milliseconds or RFC 3339, if the body is a single record.",
+  schema: t.String(),
+};
+
 const POSITION_PARAMETER: ParameterSpec = {
   name: "position",
   in: "query",
@@ -124,10 +141,12 @@ function createSpec(): StreamOperation["spec"] {
       IF_MATCH,
       IF_NONE_MATCH,
       ...parametersOf(picoCreateHeaders),
+      CONTENT_ENCODING,
       ...TOPIC.createParameters,
       EXISTING,
       filesParameter("Pico"),
       KEY_PARAMETER,
+      EVENT_TIME_PARAMETER,
     ],
     body: RECORDS_BODY,
     responses: {
@@ -152,6 +171,7 @@ function createSpec(): StreamOperation["spec"] {
         },
       ),
       413: describeFailure(TOO_LARGE),
+      415: describeFailure(UNSUPPORTED_ENCODING),
     },
   };
 }
@@ -193,6 +213,7 @@ function appendSpec(): StreamOperation["spec"] {
       IF_MATCH,
       IF_NONE_MATCH,
       ...parametersOf(picoAppendHeaders),
+      CONTENT_ENCODING,
       PAYLOAD_PARAMETER,
       QUEUE,
       ...TOPIC.appendParameters,
@@ -249,6 +270,7 @@ function appendSpec(): StreamOperation["spec"] {
         "Pico-Next-Seq": NEXT_SEQ,
       }),
       413: describeFailure(TOO_LARGE),
+      415: describeFailure(UNSUPPORTED_ENCODING),
       422: errorSpec("An uploaded payload differs from its reservation", "payload_mismatch", "the payload has 4 bytes, not 5"),
       429: errorSpec(
         "The stream has reached its producer limit",
