@@ -47,7 +47,7 @@ class FleetRun {
     await this.#step("the first report, to one segment", () => this.#report());
     await this.#crashAndRetry();
     await this.#step(`splits into ${SEGMENTS} segments`, () => this.#splitAll());
-    await this.#step("a retry", () => this.#retry());
+    await this.#crashAndRetry();
     await this.#step("the second report", () => this.#report());
     await this.#step("merges into one segment", () => this.#mergeAll());
     await this.#crashAndRetry();

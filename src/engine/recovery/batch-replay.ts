@@ -25,6 +25,7 @@ import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
 import type { HoleBridge } from "./hole-bridge.ts";
+import { replayFoldOf } from "./replay-fold.ts";
 import type { ReplayedSegment, TakenWal } from "./wal-takeover.ts";
 
 export interface BatchReplayDeps {
@@ -180,7 +181,7 @@ class BatchReplay {
       if (entry.base === null) {
         throw new PicoError("corrupt", `${what}: stream ${entry.streamId} appears without its tail state`, { where: what });
       }
-      fold = new TailFold(entry.base);
+      fold = replayFoldOf(this.#deps.metadata.view, entry.streamId, entry.base);
       this.#folds.set(entry.streamId, fold);
     }
     return fold;

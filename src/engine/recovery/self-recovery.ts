@@ -24,7 +24,6 @@ import type { CachedSegment } from "../log-cache/cached-segment.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import { stopping } from "../objects/put.ts";
-import { TailFold } from "../records/tail-fold.ts";
 import { CLOSES_PER_COMMIT_MAX } from "../upload/loop.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
@@ -32,6 +31,7 @@ import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts"
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
 import { type BatchReplayDeps, replayInBatches } from "./batch-replay.ts";
 import { HoleBridge, type HoleBridgeDeps, logLostSegments } from "./hole-bridge.ts";
+import { replayFoldOf } from "./replay-fold.ts";
 import type { WalDrain } from "./wal-drain.ts";
 import { inspectWal, type ReplayedSegment, type TakenWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
@@ -324,7 +324,7 @@ export class SelfRecovery {
     // interrupted before a late commit moved the position.
     const known = changes?.last.wal === this.#victim && changes.last.number > position ? changes : undefined;
     const { base } = entry;
-    const tail = base === null ? known?.tail : new TailFold(base);
+    const tail = base === null ? known?.tail : replayFoldOf(this.#deps.metadata.view, entry.streamId, base);
     if (tail === undefined) {
       throw new PicoError("corrupt", `${what}: stream ${entry.streamId} appears without its tail state`, { where: what });
     }

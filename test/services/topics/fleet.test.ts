@@ -86,6 +86,25 @@ test("a fleet fits into the first segment, is divided by splits, and has its ret
   expect(await topic.stored()).toEqual(reports.flatMap(bodiesOfReport).sort());
 });
 
+test.each([
+  ["a restart", 1],
+  ["a takeover", 2],
+])("%s keeps the producers of active segments only", async (_, nodeId) => {
+  using nodes = new NodeGroup();
+  const topic = await startTopic(nodes, { minSegments: 1, maxSegments: 8 });
+  await topic.sendAll(devices(0, 20).map((device) => reportOf(device, 0)));
+  await topic.reshape(topic.active()[0]);
+  await topic.reshape(...topic.active());
+  await topic.crash(nodeId);
+  const counts = [];
+  for (const { name, streamId } of streamsOf(topic.node.metadata.view, TOPIC)) {
+    await settled(topic.node.streams.head(name));
+    counts.push(topic.node.streams.inspect(streamId).producers.size);
+  }
+  // The first segment's producers came with its appends, and the others' with their first states.
+  expect(counts.slice(1)).toEqual([0, 0, 20]);
+});
+
 test("a partition takes a fleet too", async () => {
   using nodes = new NodeGroup();
   const topic = await startTopic(nodes, { partitions: 2 });
@@ -96,15 +115,16 @@ test("a partition takes a fleet too", async () => {
   expect(await topic.stored()).toEqual(reports.flatMap(bodiesOfReport).sort());
 });
 
-test("a split is refused if both halves would inherit more producers than the node has room for", async () => {
+test("a split is refused if the segments would repeat more producers than the node has room for, even if they are not open", async () => {
   using nodes = new NodeGroup();
-  const producersBytesMax = 1.5 * DEVICE_COUNT * SLOTS_PER_ID * PRODUCER_MEMORY_BYTES;
+  const producersBytesMax = 2.5 * DEVICE_COUNT * SLOTS_PER_ID * PRODUCER_MEMORY_BYTES;
   const topic = await startTopic(nodes, { minSegments: 1, maxSegments: 8 }, { budgets: { ...AMPLE_BUDGETS, producersBytesMax } });
   const keys = devices(0, PRODUCER_KEYS_MAX + 1).map(String);
   await topic.sendAll(devices(0, DEVICE_COUNT).map((device) => reportOf(device, 0, keys)));
+  await topic.reshape(topic.active()[0]);
   await expect(topic.reshape(topic.active()[0])).rejects.toThrow("write with many keys or none");
   await topic.sendAll([reportOf(DEVICE_COUNT, 0)]);
-  expect(await topic.producerCounts()).toEqual([DEVICE_COUNT + 1]);
+  expect(sum(await topic.producerCounts())).toBe(2 * DEVICE_COUNT + 1);
 });
 
 test.each([1, 2, 3])(

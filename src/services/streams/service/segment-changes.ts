@@ -79,10 +79,9 @@ export class SegmentChanges {
       return { streamId: ids.take(), lo, hi, tail: withDisplacedSenders({ ...emptyTailState(), lastTimestampMs, producers }, displaced) };
     });
     const sessions = parents.map(({ session }) => session);
-    this.deps.producers.checkReshape(
-      sessions,
-      children.map(({ tail }) => tail),
-    );
+    const tails = children.map(({ tail }) => tail);
+    const activeCount = metadata.view.topics.byId(entries[0]?.segment.topicId ?? 0)?.active.length ?? parents.length;
+    this.deps.producers.checkReshape(sessions, tails, activeCount - parents.length + children.length);
     const command: Command = {
       type: "reshape",
       parents: parents.map(({ session: { streamId, tail } }) => ({
@@ -101,6 +100,8 @@ export class SegmentChanges {
     for (const { streamId } of children) engine.holdUpload(streamId, decided);
     const outcome = await awaitOutcome(clock, await sent, name);
     for (const session of sessions) if (table.byId(session.streamId) === session) this.deps.producers.update(session);
+    // The log cache keeps the children's first states until the next upload, even if they are sealed in turn.
+    if (tails.some(({ producers }) => producers.size > PRODUCER_SLOTS_MIN)) engine.requestUpload();
     return outcome;
   }
 

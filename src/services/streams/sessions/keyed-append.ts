@@ -119,6 +119,12 @@ function inherit<State extends ProducerState>(
     for (const [key, state] of statesOf(parent)) {
       const keyHashes = hashesIn(state.keyHashes, range);
       if (keyHashes?.length === 0) continue;
+      // A split changes nothing for a device with one key. Sharing its state saves a copy of the fleet with each round of splits.
+      const isUnchanged = parents.length === 1 && keyHashes === state.keyHashes && state.writtenRanges === undefined;
+      if (isUnchanged && state.positions === undefined) {
+        inherited.set(key, state);
+        continue;
+      }
       const writtenRanges = state.writtenRanges === undefined ? wholeParent : clip(state.writtenRanges, range);
       const positions = state.positions && inheritPositions(state.positions, parent, range, nowMs);
       inherited.set(
@@ -127,8 +133,11 @@ function inherit<State extends ProducerState>(
       );
     }
   }
-  for (const [key, { writtenRanges = [], ...state }] of inherited) {
-    if (writtenRanges[0]?.lo === range.lo && writtenRanges[0].hi === range.hi) inherited.set(key, state as State);
+  for (const [key, state] of inherited) {
+    const first = state.writtenRanges?.[0];
+    if (first?.lo !== range.lo || first.hi !== range.hi) continue;
+    const { writtenRanges: _whole, ...rest } = state;
+    inherited.set(key, rest as State);
   }
   return inherited;
 }

@@ -112,8 +112,8 @@ export class ProducerMemory {
 
   /** Call when a session is opened or sealed, and regularly in between. */
   update(session: StreamSession): void {
-    // The children of a sealed segment have its producers. Without this, each round of splits would add a copy of them all.
-    if (session.isSealed && hasManyProducers(session)) session.tail.forgetProducers(Number.POSITIVE_INFINITY, isOrdinary);
+    // Otherwise each round of splits would add a copy of all producers.
+    if (session.isSealed && hasManyProducers(session)) session.tail.forgetPassedOnProducers();
     const bytes = session.tail.producerBytes;
     if (bytes === 0) {
       this.remove(session);
@@ -136,16 +136,19 @@ export class ProducerMemory {
 
   /**
    * Throws `capacity_exceeded` if the children would repeat more producers than the node has room for. A few repeats are let through,
-   * because any segment may have `PRODUCER_SLOTS_MIN`.
+   * because any segment may have `PRODUCER_SLOTS_MIN`. `segmentCount` is that of the topic afterwards.
    */
-  checkReshape(parents: readonly StreamSession[], children: readonly TailState[]): void {
+  checkReshape(parents: readonly StreamSession[], children: readonly TailState[], segmentCount: number): void {
     let addedSlots = 0;
     for (const { producers } of children) addedSlots += producerSlots(producers.keys());
     for (const parent of parents) {
       this.update(parent);
       addedSlots -= producerSlots(parent.tail.producers.keys());
     }
-    if (addedSlots <= PRODUCER_SLOTS_MIN || this.#bytes + addedSlots * PRODUCER_MEMORY_BYTES <= this.bytesMax) return;
+    if (addedSlots <= PRODUCER_SLOTS_MIN) return;
+    const addedBytes = addedSlots * PRODUCER_MEMORY_BYTES;
+    // The topic's other segments have such producers too, even if they are not open, or come to this node only with a failover.
+    if (Math.max(this.#bytes + addedBytes, segmentCount * addedBytes) <= this.bytesMax) return;
     const problem = `both halves would inherit ${addedSlots} producers that write with many keys or none, and the node has no room for that`;
     throw new PicoError("capacity_exceeded", `${problem}: give the node more memory, or give each producer's records one key`);
   }
@@ -222,11 +225,6 @@ function addsClientProducer({ tail }: StreamSession, { producer, kafka, isSettle
 function hasChildJobs({ producer, records }: AppendRequest): boolean {
   if (producer === null || records instanceof PackedRecords) return false;
   return records.some(({ headers }) => headers.some(({ name }) => name === PARENT_HEADER));
-}
-
-/** Neither the server's nor a queue's sender. */
-function isOrdinary(producerId: string, { positions }: ProducerState): boolean {
-  return !isLastingId(producerId) && positions === undefined;
 }
 
 /** Whether the producer has sent only one request in its epoch, and the stream would still be full without it. */
