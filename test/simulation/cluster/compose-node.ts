@@ -3,6 +3,7 @@
 import { sameRegistration } from "../../../src/domain/identity/registration.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
+import type { CpuMeter } from "../../../src/domain/saturation.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
@@ -31,7 +32,7 @@ import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { connectTransactions } from "./kafka-transactions.ts";
 import { MemoryShortage } from "./memory-shortage.ts";
 import { openSharedAppend, type ServeSharedAppend } from "./shared-append-route.ts";
-import { SimCpu } from "./sim-cpu.ts";
+import { cpuOfAppends, ErraticCpu } from "./sim-cpu.ts";
 import { traceLogger } from "./trace-logger.ts";
 import { watchSegments } from "./watch-segments.ts";
 
@@ -81,9 +82,14 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       requestBytesMax: REQUEST_BYTES_DEFAULT,
     };
     const shortage = options.memory && new MemoryShortage(world, clock, world.prng.branch(`memory of ${process.name}`), options.memory);
+    const steady = options.topics?.steady ?? null;
+    const cpu: CpuMeter =
+      steady === null
+        ? new ErraticCpu(clock, world.prng.branch(`cpu of ${process.name}`))
+        : cpuOfAppends(() => core?.streams.stats.appendRecords ?? 0, steady.nodeRecordsPerSec);
     const base = {
       memoryPressure: shortage?.pressure,
-      cpu: new SimCpu(clock, world.prng.branch(`cpu of ${process.name}`)),
+      cpu,
       space,
       clock,
       random,

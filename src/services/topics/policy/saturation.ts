@@ -17,7 +17,7 @@ const SPARE_CAPACITY_MAX = 0.6;
 const MAIN_SHARE_MIN = 0.3;
 /** Below this fraction of the split threshold, a segment is not what keeps its node busy, even if the node has no other appends. */
 const MAIN_HEAT_MIN = 0.01;
-/** A merged segment must be below this fraction of one of the two limits above, unless its node keeps spare capacity. */
+/** A merged segment must be below this fraction of one of the two limits above, unless a node could carry it with capacity to spare. */
 const MERGE_MARGIN = 0.5;
 
 /** A segment's part in the load of its owner. */
@@ -28,6 +28,8 @@ export interface OwnerLoad {
   readonly saturation: number;
   /** The segment's share of the owner's appends. */
   readonly share: number;
+  /** The saturation that the segment causes, if all of its owner's is due to appends. */
+  readonly cost: number;
 }
 
 export interface LoadedSegment {
@@ -36,10 +38,15 @@ export interface LoadedSegment {
   readonly owner: OwnerLoad;
 }
 
+/** `report` is the owner's. */
 export function ownerLoadOf(nodeId: number | null, report: TrafficReport | null, load: AppendRates): OwnerLoad {
-  if (report === null || weightOf(report) === 0) return { nodeId, saturation: report?.saturation ?? 0, share: 0 };
-  // The load of a segment that has just moved includes appends that its previous owner took.
-  return { nodeId, saturation: report.saturation ?? 0, share: Math.min(1, weightOf(load) / weightOf(report)) };
+  const saturation = report?.saturation ?? 0;
+  if (weightOf(load) === 0) return { nodeId, saturation, share: 0, cost: 0 };
+  // The segment is moving, or has just moved. Until its cost is known, it is assumed to be high.
+  if (report === null || weightOf(report) === 0) return { nodeId, saturation, share: 0, cost: 1 };
+  // The ratio exceeds 1 after a move, while the load includes appends that the previous owner took.
+  const ratio = weightOf(load) / weightOf(report);
+  return { nodeId, saturation, share: Math.min(1, ratio), cost: saturation * ratio };
 }
 
 /** False if the node's saturation is unknown. */
@@ -51,11 +58,13 @@ export function isMainLoadOfSaturatedNode({ low, owner }: LoadedSegment, scaling
   return owner.saturation >= SATURATED_MIN && owner.share >= MAIN_SHARE_MIN && heatOf(low, scaling) >= MAIN_HEAT_MIN;
 }
 
-/** The lower segment's owner gets the merged one. A segment is assumed to cause its share of its owner's saturation. */
-export function mergeRisksSaturation(lower: LoadedSegment, upper: LoadedSegment, scaling: Scaling): boolean {
-  const costOf = ({ owner }: LoadedSegment): number => owner.saturation * owner.share;
-  const saturation = lower.owner.saturation + (upper.owner.nodeId === lower.owner.nodeId ? 0 : costOf(upper));
-  if (saturation <= SPARE_CAPACITY_MAX) return false;
-  const share = (costOf(lower) + costOf(upper)) / saturation;
-  return share >= MERGE_MARGIN * MAIN_SHARE_MIN && heatOf(addRates(lower.low, upper.low), scaling) >= MERGE_MARGIN * MAIN_HEAT_MIN;
+/**
+ * Whether the merged segment might be split again. The lower segment's owner gets it, but other merges may follow and the balancer may
+ * move it. So one node must also be able to carry the whole topic, whose segments together have `topicCost`.
+ */
+export function mergeRisksSaturation(lower: LoadedSegment, upper: LoadedSegment, topicCost: number, scaling: Scaling): boolean {
+  const saturation = lower.owner.saturation + (upper.owner.nodeId === lower.owner.nodeId ? 0 : upper.owner.cost);
+  if (Math.max(saturation, topicCost) <= SPARE_CAPACITY_MAX) return false;
+  const isCostly = lower.owner.cost + upper.owner.cost >= MERGE_MARGIN * MAIN_SHARE_MIN * SATURATED_MIN;
+  return isCostly && heatOf(addRates(lower.low, upper.low), scaling) >= MERGE_MARGIN * MAIN_HEAT_MIN;
 }

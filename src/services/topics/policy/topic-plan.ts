@@ -81,15 +81,21 @@ interface Pair {
   readonly waitMs: number;
 }
 
+/** Whether the present load of two neighbours allows their merge. */
+type QuietTest = (lower: Segment, upper: Segment) => boolean;
+
 export function planTopic(elastic: ElasticTopic, before: TopicWatch | null, nowMs: number): TopicPlan {
   const { scaling, segments } = elastic;
   const total = segments.reduce((sum, { low }) => addRates(sum, low), NO_LOAD);
   const limit = mergeLimitOf(scaling, scaleRates(total, 1 / segments.length));
-  const watch = observe(elastic, limit, before, nowMs);
+  const topicCost = segments.reduce((sum, { owner }) => sum + owner.cost, 0);
+  const areQuiet: QuietTest = (lower, upper) =>
+    isBelow(addRates(lower.high, upper.high), limit) && !mergeRisksSaturation(lower, upper, topicCost, scaling);
+  const watch = observe(elastic, areQuiet, before, nowMs);
   if (segments.length < scaling.minSegments) return { steps: splitsToMinimum(elastic), watch, dueAtMs: nowMs };
   const pairs = pairsOf(elastic, watch, nowMs);
   if (segments.length > scaling.maxSegments) return { steps: mergesToMaximum(elastic, pairs), watch, dueAtMs: nowMs };
-  const due = pairs.filter(({ waitMs, members }) => waitMs <= 0 && areQuiet(members, limit, scaling));
+  const due = pairs.filter(({ waitMs, members }) => waitMs <= 0 && areQuiet(...members));
   const merges = pickPairs(due, scaling, segments.length - pendingCount(segments, 2) - scaling.minSegments).map((pair) =>
     stepOf("merge", pair.members, mergeReason(pair.combined, limit, pair.quietForMs)),
   );
@@ -97,7 +103,7 @@ export function planTopic(elastic: ElasticTopic, before: TopicWatch | null, nowM
   return { steps: [...splitsByLoad(elastic, watch, nowMs), ...merges], watch, dueAtMs };
 }
 
-function observe({ scaling, segments }: ElasticTopic, limit: AppendRates, before: TopicWatch | null, nowMs: number): TopicWatch {
+function observe({ scaling, segments }: ElasticTopic, areQuiet: QuietTest, before: TopicWatch | null, nowMs: number): TopicWatch {
   const hotSinceMs = new Map<number, number>();
   const saturatedSinceMs = new Map<number, number>();
   const busyAtMs = new Map<number, number>();
@@ -106,14 +112,10 @@ function observe({ scaling, segments }: ElasticTopic, limit: AppendRates, before
     if (heatOf(segment.low, scaling) > 1) hotSinceMs.set(streamId, before?.hotSinceMs.get(streamId) ?? nowMs);
     if (isMainLoadOfSaturatedNode(segment, scaling)) saturatedSinceMs.set(streamId, before?.saturatedSinceMs.get(streamId) ?? nowMs);
     const next = segments[at + 1];
-    const busyMs = next === undefined || areQuiet([segment, next], limit, scaling) ? before?.busyAtMs.get(streamId) : nowMs;
+    const busyMs = next === undefined || areQuiet(segment, next) ? before?.busyAtMs.get(streamId) : nowMs;
     if (busyMs !== undefined) busyAtMs.set(streamId, busyMs);
   }
   return { sinceMs: before?.sinceMs ?? nowMs, hotSinceMs, saturatedSinceMs, busyAtMs };
-}
-
-function areQuiet([lower, upper]: Pair["members"], limit: AppendRates, scaling: Scaling): boolean {
-  return isBelow(addRates(lower.high, upper.high), limit) && !mergeRisksSaturation(lower, upper, scaling);
 }
 
 /** The hottest segments come first. At the maximum, one note stands for all of them, or they would displace every other decision. */

@@ -99,6 +99,7 @@ test("topics and segments are counted without a scan, through splits, merges and
     "pico_topics 2",
     'pico_topic_segments{state="active"} 7',
     'pico_topic_segments{state="sealed"} 4',
+    "pico_topic_hot_keys 0",
     "pico_topic_splits_total 2",
     "pico_topic_merges_total 1",
     "pico_topic_skipped_reshapes_total 0",

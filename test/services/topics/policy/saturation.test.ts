@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { mergeRisksSaturation, ownerLoadOf } from "../../../../src/services/topics/policy/saturation.ts";
 import { evenLoad, PlanModel } from "./plan-model.ts";
 
 /** The segments stay on one node, as if the balancer could move nothing. The split threshold is 1,000 records a second. */
@@ -42,6 +43,18 @@ test("the split follows at once when a node is added to a saturated one", () => 
 
 test("a trickle merges although something else saturates its node", () => {
   expect(saturatedModel(4).run(200, evenLoad(2)).count).toBe(1);
+});
+
+test("neighbours on two nodes stay apart if one node could not carry the whole topic, or while the cost of one is unknown", () => {
+  const low = { recordsPerSec: 20, bytesPerSec: 0 };
+  const on = (nodeId: number, recordsPerSec: number) => ({
+    low,
+    owner: ownerLoadOf(nodeId, { recordsPerSec, bytesPerSec: 0, streams: [], saturation: 0.2 }, low),
+  });
+  const { scaling } = new PlanModel(1).topic;
+  const risks = (upperNodeRate: number, topicCost: number) =>
+    scaling !== null && mergeRisksSaturation(on(1, 20), on(2, upperNodeRate), topicCost, scaling);
+  expect([risks(20, 0.4), risks(20, 1.2), risks(0, 0.2)]).toEqual([false, true, true]);
 });
 
 test("a saturation that wavers around either limit does not make the layout oscillate", () => {
