@@ -19,7 +19,19 @@ async function send(session, { name, queue = "jobs" }, parent = undefined) {
   const id = parent === undefined ? undefined : `${parent.firstRef} ${name} 0`;
   const { ref } = await session.api(queue).call("POST", "/messages", { body: name, key: name, id, headers, output: true });
   const isChild = parent !== undefined;
-  session.jobs.push({ name, queue, isChild, body: name, ref, firstRef: ref, refs: [ref], state: "ready", records: [], replaced: [], stored: [] });
+  session.jobs.push({
+    name,
+    queue,
+    isChild,
+    body: name,
+    ref,
+    firstRef: ref,
+    refs: [ref],
+    state: "ready",
+    records: [],
+    replaced: [],
+    stored: [],
+  });
   await session.pass(1);
   return ref;
 }
