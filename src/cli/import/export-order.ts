@@ -101,11 +101,14 @@ function findPartitioning(
 /** Returns false if the order is unknown but does not matter, because no key has two rows. Throws `InvalidFile` if it does matter. */
 function hasKnownOrder(files: readonly SurveyedFile[], layout: KeyLayout): boolean {
   const missing = new Set(files.flatMap((file) => [...file.missing]));
-  // Without times, only an elastic topic's ids show which of a key's segments came first. Rows with and without times cannot be compared.
-  const areSegmentsEnough = (): boolean =>
-    !missing.has("segment") && files.every(({ newest }) => newest.timestampMs === 0) && (!layout.hasMovedKeys || layout.hasRanges());
-  if (!missing.has("seq") && (!missing.has("timestamp") || areSegmentsEnough())) return true;
-  const lacking = files.find((file) => file.missing.has("seq") || file.missing.has("timestamp"));
+  // Without times, only an elastic topic's ids show which of a key's segments came first.
+  const areSegmentsEnough = (): boolean => !missing.has("segment") && (!layout.hasMovedKeys || layout.hasRanges());
+  // Rows that have a column cannot be compared with rows that lack it.
+  const isUneven =
+    (missing.has("segment") && layout.highestSegment > 0) ||
+    (missing.has("timestamp") && files.some(({ newest }) => newest.timestampMs > 0));
+  if (!isUneven && !missing.has("seq") && (!missing.has("timestamp") || areSegmentsEnough())) return true;
+  const lacking = files.find((file) => file.missing.size > 0);
   if (lacking === undefined || !layout.mayRepeatKeys) return false;
   throw new InvalidFile(
     `${lacking.source.name}: the order of each key's records is unknown, because rows lack ${[...lacking.missing].join(", ")}; ` +

@@ -91,6 +91,22 @@ describe("order", () => {
   );
 });
 
+describe("converted exports", () => {
+  test("CSV is recognised in upper case, with an index and without headers", async () => {
+    const lines = [",SEGMENT,SEQ,TIMESTAMP,KEY,VALUE", '0,0,1,2030-01-31 09:00:00,k,""', "1,0,0,2030-01-31 09:00:00,k,first"];
+    write("upper.csv", lines.join("\n"));
+    await succeed("create /upper");
+    await succeed("import /upper upper.csv");
+    expect(bodiesByKey(await recordsOf("/upper"))).toEqual({ k: ["first", ""] });
+  });
+
+  test("a file with positions but without bodies is imported as plain rows, with a note", async () => {
+    write("positions.jsonl", '{"segment":0,"seq":0,"key":"k","celsius":21}\n');
+    await succeed("create /positions");
+    expect((await succeed("import /positions positions.jsonl")).errors).toContain("counts as plain rows");
+  });
+});
+
 describe("partitions", () => {
   test("rows keep the partitions that librdkafka chose, and so do those without a key", async () => {
     const rows = KAFKA.map((row, at) => (at % 9 === 0 ? { ...row, key: null } : row));

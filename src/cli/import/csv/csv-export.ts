@@ -1,7 +1,7 @@
 /** Reads the rows of an export that a query engine has saved as CSV. */
 import type { Column } from "../../../domain/standard-columns.ts";
 import { isJson } from "../../../lib/encoding/json-text.ts";
-import { ExportedRows, type NameOf } from "../input/exported-row.ts";
+import { ExportedRows, findExportNames, noteUnrecognisedExport } from "../input/exported-row.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
 import type { FileRow, ReadContext } from "../input/reader.ts";
 import type { CsvDialect, CsvRow } from "./csv-rows.ts";
@@ -12,13 +12,16 @@ const HEADER = new RegExp(String.raw`\{'name': ${MEMBER}, 'value': ${MEMBER}, 'v
 /** What DuckDB makes of JSON that it has read as a struct, and pandas of bytes. */
 const CHANGED_BODY = /^\{'[^']*': .*\}$|^b'.*'$/s;
 
-/** Returns a function that throws `InvalidFile`. */
-export function exportedCsvReader(
-  names: readonly string[],
-  nameOf: NameOf,
-  dialect: CsvDialect,
-  context: ReadContext,
-): (row: CsvRow) => FileRow {
+/** Returns null unless the header is that of an export. Throws `InvalidFile`, and so does the returned function. */
+export function exportedCsvReader(header: readonly string[], dialect: CsvDialect, context: ReadContext): ((row: CsvRow) => FileRow) | null {
+  if (context.isLiteral) return null;
+  // Some databases write names in upper case, and pandas adds an index without a name.
+  const names = header.map((name) => name.toLowerCase());
+  const nameOf = findExportNames(names.filter(Boolean), "the file");
+  if (nameOf === null) {
+    noteUnrecognisedExport(names, context);
+    return null;
+  }
   const rows = new ExportedRows(context, "csv");
   let hasNoted = false;
   return (row) => {

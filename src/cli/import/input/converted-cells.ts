@@ -8,6 +8,7 @@ const NOT_IN_BLOB = /[^ -~]|["'\\]/;
 
 /** Like `toEventTimeMs`, but a time without a zone is in UTC. Some programs drop the zone of an export's times. */
 export function toExportedTimeMs(value: unknown, invalid: (problem: string) => Error): number {
+  if (value instanceof Date) return toEventTimeMs(value.getTime(), invalid, true);
   return toEventTimeMs(typeof value === "string" && TIME_WITHOUT_ZONE.test(value) ? `${value}Z` : value, invalid);
 }
 

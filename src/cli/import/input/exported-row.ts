@@ -2,6 +2,7 @@
 
 import { type Column, exportedName, prefixedAmong, RECORD_COLUMNS, STANDARD_NAMES } from "../../../domain/standard-columns.ts";
 import type { RecordHeader } from "../../../engine/records/record.ts";
+import { assert } from "../../../lib/assert.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isObject } from "../../../lib/encoding/json-value.ts";
 import { decodeBase64, decodeBlobText, toExportedTimeMs } from "./converted-cells.ts";
@@ -13,11 +14,14 @@ const ESSENTIAL_COLUMNS = [...ORIGIN_COLUMNS, "key", "value"] as const;
 /** An export's own JSON Lines have a `T` before the time. */
 const SQL_TIME_START = /^"\d{4}-\d\d-\d\d /;
 
-/** Returns a cell as its bytes or as JSON text, or undefined if the file lacks the column. */
-export type FileCellOf = (column: Column) => Uint8Array | string | undefined;
+/** Bytes, a time, or JSON text. */
+export type Cell = Uint8Array | Date | string;
+
+/** Returns undefined if the file lacks the column. */
+export type FileCellOf = (column: Column) => Cell | undefined;
 
 /** The same, with `"null"` for a missing column. */
-type CellOf = (column: Column) => Uint8Array | string;
+type CellOf = (column: Column) => Cell;
 
 /** Returns what a standard column is called in one file. */
 export type NameOf = (column: Column) => string;
@@ -35,6 +39,15 @@ export function findExportNames(columns: readonly string[], subject: string, isL
   if (!isComplete) return null;
   throw new InvalidFile(
     `${subject} has the columns of an export and also ${JSON.stringify(extra)}, which is not part of a record; remove it`,
+  );
+}
+
+/** Call for a file that `findExportNames` has not recognised. A query may have made it of an export, and shuffled the rows. */
+export function noteUnrecognisedExport(columns: readonly string[], context: ReadContext): void {
+  if (context.isLiteral || !columns.includes("segment") || !columns.includes("seq")) return;
+  context.note(
+    "has some columns of an export, but counts as plain rows, which become JSON objects in the order of the file; " +
+      `to restore the records and their order, save exactly the columns ${ESSENTIAL_COLUMNS.join(", ")}, or all of the export's`,
   );
 }
 
@@ -59,7 +72,7 @@ export class ExportedRows {
     if (cellOf("payload_key") !== "null") {
       throw invalidRow(position, "refers to a payload, which is not in the file; remove the rows whose payload_key is not null");
     }
-    const isSqlText = !this.context.isLiteral && (this.format === "csv" || SQL_TIME_START.test(String(cellOf("timestamp"))));
+    const isSqlText = !this.context.isLiteral && (this.format === "csv" || isSqlTime(cellOf("timestamp")));
     const binary = (column: string, value: unknown): Uint8Array | null => this.#binary(value, isSqlText, column, position);
     const header = (item: unknown): RecordHeader => {
       const { name, value = null, value_binary: bytes } = isObject(item) ? item : {};
@@ -106,7 +119,7 @@ export class ExportedRows {
   }
 
   /** Returns null unless the cell is a binary `value` that DuckDB has written as text. */
-  #blobValue(cell: Uint8Array | string): Uint8Array | null {
+  #blobValue(cell: Cell): Uint8Array | null {
     if (this.#hasTextValues || cell === "null") return null;
     const blob = typeof cell === "string" && cell.startsWith('"') ? decodeBlobText(JSON.parse(cell)) : null;
     this.#hasTextValues = blob === null;
@@ -129,17 +142,22 @@ function timeOf(cellOf: CellOf, column: Column, position: RowPosition): number |
   return toExportedTimeMs(value, (problem) => invalidRow(position, `has the ${column} ${JSON.stringify(value)}, which ${problem}`));
 }
 
+function isSqlTime(cell: Cell): boolean {
+  return typeof cell === "string" && SQL_TIME_START.test(cell);
+}
+
 function invalidRow({ unit, number }: RowPosition, problem: string): InvalidFile {
   return new InvalidFile(`${unit} ${number} ${problem}`);
 }
 
-function parsed(cell: Uint8Array | string): unknown {
+function parsed(cell: Cell): unknown {
   if (cell === "null") return null;
   return typeof cell === "string" ? JSON.parse(cell) : cell;
 }
 
 /** A string stands for its text, and any other JSON value for itself. */
-function typedBytes(cell: Uint8Array | string): Uint8Array | null {
-  if (typeof cell !== "string") return cell;
+function typedBytes(cell: Cell): Uint8Array | null {
+  if (cell instanceof Uint8Array) return cell;
+  assert(typeof cell === "string", "only a column of times has a Date");
   return cell === "null" ? null : utf8Encoder.encode(cell.startsWith('"') ? JSON.parse(cell) : cell);
 }

@@ -6,7 +6,7 @@ import { KIB, MIB } from "../../../lib/units.ts";
 import { InputDecoder } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import { JsonValues } from "../../append/json-values.ts";
-import { ExportedRows, findExportNames, type NameOf } from "./exported-row.ts";
+import { ExportedRows, findExportNames, type NameOf, noteUnrecognisedExport } from "./exported-row.ts";
 import { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import { type JsonValue, readJsonTable } from "./json-table.ts";
@@ -25,6 +25,7 @@ export function* readJsonLines(file: InputFile, context: ReadContext): Generator
     } else if (isExported === true) {
       throw new InvalidFile(`${unit} ${number} lacks the columns of an export, which those before it have; move it to a separate file`);
     } else {
+      if (members !== null) noteUnrecognisedExport([...members.keys()], context);
       isExported = false;
       yield { unit, number, key: null, headers: [], body: bytes };
     }
