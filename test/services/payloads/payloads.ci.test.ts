@@ -118,7 +118,10 @@ describe.each(SHAPES)("%s", (_, shape) => {
     const [read] = await node.records("/s");
     await fetch(`${node.url}/s`, { method: "POST", headers: { "pico-key": "k" }, body: read?.body ?? "" });
     const headers = Array.from({ length: 256 }, () => ({ name: "pico-payload", value: "x" }));
-    expect(await outcomeOf(node.appendBatch("/s", [{ ...read, headers, isReference: true, ticket: "x" }]))).toBe("200");
+    for (const forged of [{ isReference: true }, { ticket: "x" }]) {
+      expect(await outcomeOf(node.appendBatch("/s", [{ ...read, ...forged }]))).toBe("400 bad_request");
+    }
+    expect(await outcomeOf(node.appendBatch("/s", [{ ...read, headers }]))).toBe("200");
     const restarted = await cluster.start();
     const records = await restarted.records("/s");
     expect(records.map(({ body }) => body)).toEqual([read?.body, read?.body, read?.body]);

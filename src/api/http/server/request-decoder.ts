@@ -5,9 +5,11 @@
  * decoded twice: once to measure it, which stops at the limit, and once into a buffer of its size. That happens on another thread, for
  * one body at a time, so that only one decoder's window is in memory.
  */
+
 import { constants, createGunzip, createZstdDecompress, gunzipSync, zstdDecompressSync } from "node:zlib";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { freeBuffer } from "../../../lib/memory.ts";
 import { KIB } from "../../../lib/units.ts";
 import { requireClient } from "../../../services/ownership/client-gone.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -123,6 +125,8 @@ async function decodeInto(output: Uint8Array | null, body: EncodedBody): Promise
     for await (const chunk of decoder as AsyncIterable<Uint8Array>) {
       output?.set(chunk, sizeBytes);
       sizeBytes += chunk.length;
+      // A decoder never returns to a buffer that it has filled, and only such a one is freed.
+      freeBuffer(chunk);
       if (sizeBytes > body.bytesMax) return sizeBytes;
     }
   } catch (error) {
