@@ -117,4 +117,18 @@ describeAsRoot("the Kubernetes manifests", ["ip", "curl", "openssl", "micromamba
       expect(await readSecret(authentication.spec.secretTargetRef[0])).toBe("for-scaler");
     }
   });
+
+  // The test of the workers has defined KEDA's resources.
+  test("the guide's steps hand the number of nodes to the autoscaler without changing it", async () => {
+    const { replicas } = (await get("statefulset/pico")).spec;
+    const editor = shell.with({ variables: { KUBE_EDITOR: "sed --in-place /replicas:/d" } });
+    await editor.run("kubectl -n pico apply edit-last-applied statefulset/pico");
+    const path = join(sandbox.directory, "manifests/kustomization.yaml");
+    writeFileSync(path, readFileSync(path, "utf8").replace(/^replicas:\n(?: .*\n)+/m, ""));
+    await applyWith({ "# - autoscaler.yaml": "- autoscaler.yaml" });
+    const { kind, name } = (await get("scaledobject/pico")).spec.scaleTargetRef;
+    expect((await get(`${kind}/${name}`)).spec.replicas).toBe(replicas);
+    await shell.run(`kubectl -n pico scale statefulset/pico --replicas=7\n${APPLY}`);
+    expect((await get("statefulset/pico")).spec.replicas).toBe(7);
+  });
 });
