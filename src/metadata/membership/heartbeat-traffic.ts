@@ -39,14 +39,15 @@ export function weightOf({ recordsPerSec, bytesPerSec }: AppendRates): number {
 /** Returns a value for `JSON.stringify`. If the streams do not fit, the least busy ones are left out. `takenBytes` of their room is in other use. */
 export function encodeTraffic(report: TrafficReport, takenBytes = 0): object {
   const streams: number[][] = [];
-  let bytes = takenBytes;
+  const { saturation } = report;
+  let bytes = takenBytes + JSON.stringify({ saturation }).length;
   for (const { streamId, recordsPerSec, bytesPerSec } of report.streams.slice(0, TRAFFIC_STREAMS_MAX)) {
     const row = [streamId, recordsPerSec, bytesPerSec];
     bytes += JSON.stringify(row).length + 1;
     if (bytes > TRAFFIC_STREAMS_BYTES_MAX) break;
     streams.push(row);
   }
-  return { total: [report.recordsPerSec, report.bytesPerSec], streams, saturation: report.saturation };
+  return { total: [report.recordsPerSec, report.bytesPerSec], streams, saturation };
 }
 
 /** Returns null if the report is missing or any of its rates is malformed. Extra members and columns are ignored. */

@@ -70,7 +70,7 @@ export class SegmentWorker {
   readonly #preventedSplits = new Map<number, string>();
   #hasWork = false;
   /** Whether the last round reached `TASKS_MAX`, so that segments may be waiting for a turn. */
-  #isSaturated = false;
+  #isAtTaskLimit = false;
 
   constructor(private readonly deps: SegmentWorkerDeps) {
     const { clock, log: logger, metadata, onFatal } = deps;
@@ -109,7 +109,7 @@ export class SegmentWorker {
       this.#hasWork = true;
       this.#start(entry, () => this.#removeDrained(entry));
     }
-    this.#isSaturated = this.#tasks.size >= TASKS_MAX;
+    this.#isAtTaskLimit = this.#tasks.size >= TASKS_MAX;
   }
 
   /**
@@ -156,7 +156,7 @@ export class SegmentWorker {
       .then(() => {
         const isOutdated = this.#tasks.get(streamId)?.isOutdated === true;
         this.#tasks.delete(streamId);
-        const freesTurn = this.#isSaturated && metadata.view.appliedIndex > index;
+        const freesTurn = this.#isAtTaskLimit && metadata.view.appliedIndex > index;
         if (isOutdated || freesTurn) this.loop.wake();
       });
   }
