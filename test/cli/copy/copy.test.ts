@@ -435,6 +435,14 @@ describe("--append", () => {
     expect(await here.json("GET", "/_streams/placed")).toMatchObject({ retentionMs: null });
   });
 
+  test("keeps each record's time in an elastic topic", async () => {
+    await fill(old, "/timed", ["a=0"]);
+    await fill(here, "/timed", [], "--segments", "2..4");
+    await copied("/timed", "--append");
+    const [original] = await old.records("/timed");
+    expect(await here.records("/timed")).toMatchObject([{ key: "a", event_time: original?.timestamp }]);
+  });
+
   test("refuses records that the target has from another copy of the same stream", async () => {
     await fill(old, "/twice", ["v1", "v2"]);
     await copied("/twice");
