@@ -89,7 +89,7 @@ function visit(input: PlanInput, load: ReportedLoad, topic: TopicEntry, scaling:
   };
   const segments = view.topics.activeOf(topic).map(toSegment);
   const hasSpareNode = takers.some((nodeId) => hasSpareCapacity(reports.get(nodeId) ?? null));
-  return planTopic({ topic, scaling, segments, hasSpareNode }, watch, nowMs);
+  return planTopic({ topic, scaling, segments, hasSpareNode, nodeCount: takers.length }, watch, nowMs);
 }
 
 /** A time in the future was taken before the database's clock was set back. It counts as long ago, so that no cooldown hangs on it. */

@@ -15,8 +15,11 @@ const SATURATED_MIN = 0.8;
 const SPARE_CAPACITY_MAX = 0.6;
 /** A segment is a main load from this share of its node's appends on. Two rounds of splits take a node's only segment below it. */
 const MAIN_SHARE_MIN = 0.3;
+const MAIN_COST_MIN = MAIN_SHARE_MIN * SATURATED_MIN;
 /** Below this fraction of the split threshold, a segment is not what keeps its node busy, even if the node has no other appends. */
 const MAIN_HEAT_MIN = 0.01;
+/** A segment is oversized from this multiple of one node's equal share of its topic on. */
+const OVERSIZED_SHARES_MIN = 1.25;
 /** A merged segment must be below this fraction of one of the two limits above, unless a node could carry it with capacity to spare. */
 const MERGE_MARGIN = 0.5;
 
@@ -58,6 +61,22 @@ export function isMainLoadOfSaturatedNode({ low, owner }: LoadedSegment, scaling
   return owner.saturation >= SATURATED_MIN && owner.share >= MAIN_SHARE_MIN && heatOf(low, scaling) >= MAIN_HEAT_MIN;
 }
 
+export function topicCostOf(segments: readonly LoadedSegment[]): number {
+  return segments.reduce((sum, { owner }) => sum + owner.cost, 0);
+}
+
+/**
+ * Returns the segments that are too large for any even spread of a topic that saturates some node. Their own nodes need not be
+ * saturated, because clients that send all keys together wait for the slowest node.
+ */
+export function oversizedSegments(segments: readonly LoadedSegment[], nodeCount: number, scaling: Scaling): ReadonlySet<LoadedSegment> {
+  if (topicCostOf(segments) < SATURATED_MIN || segments.every(({ owner }) => owner.saturation < SATURATED_MIN)) return new Set();
+  const equalShare = segments.reduce((sum, { low }) => sum + weightOf(low), 0) / nodeCount;
+  const isOversized = ({ low, owner }: LoadedSegment): boolean =>
+    weightOf(low) >= OVERSIZED_SHARES_MIN * equalShare && owner.cost >= MAIN_COST_MIN && heatOf(low, scaling) >= MAIN_HEAT_MIN;
+  return new Set(segments.filter(isOversized));
+}
+
 /**
  * Whether the merged segment might be split again. The lower segment's owner gets it, but other merges may follow and the balancer may
  * move it. So one node must also be able to carry the whole topic, whose segments together have `topicCost`.
@@ -65,6 +84,6 @@ export function isMainLoadOfSaturatedNode({ low, owner }: LoadedSegment, scaling
 export function mergeRisksSaturation(lower: LoadedSegment, upper: LoadedSegment, topicCost: number, scaling: Scaling): boolean {
   const saturation = lower.owner.saturation + (upper.owner.nodeId === lower.owner.nodeId ? 0 : upper.owner.cost);
   if (Math.max(saturation, topicCost) <= SPARE_CAPACITY_MAX) return false;
-  const isCostly = lower.owner.cost + upper.owner.cost >= MERGE_MARGIN * MAIN_SHARE_MIN * SATURATED_MIN;
+  const isCostly = lower.owner.cost + upper.owner.cost >= MERGE_MARGIN * MAIN_COST_MIN;
   return isCostly && heatOf(addRates(lower.low, upper.low), scaling) >= MERGE_MARGIN * MAIN_HEAT_MIN;
 }

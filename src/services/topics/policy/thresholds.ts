@@ -38,6 +38,11 @@ export function saturationReason(load: AppendRates, nodeId: number | null, share
   return `load of ${formatRates(load)}, ${part}, which has been saturated for ${formatSeconds(forMs)}`;
 }
 
+export function oversizeReason(load: AppendRates, nodeCount: number, forMs: number): string {
+  const excess = `more than an equal share of ${nodeCount} nodes`;
+  return `load of ${formatRates(load)}, ${excess}, while the topic has saturated a node for ${formatSeconds(forMs)}`;
+}
+
 export function mergeReason(combined: AppendRates, limit: AppendRates, forMs: number): string {
   return `combined load of ${formatRates(combined)}, below ${formatRates(limit)} for ${formatSeconds(forMs)}`;
 }

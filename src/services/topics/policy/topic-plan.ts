@@ -10,9 +10,9 @@ import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
-import { isMainLoadOfSaturatedNode, mergeRisksSaturation, type OwnerLoad } from "./saturation.ts";
+import { isMainLoadOfSaturatedNode, mergeRisksSaturation, type OwnerLoad, oversizedSegments, topicCostOf } from "./saturation.ts";
 import { addRates, isBelow, isKnown, type LoadBounds, NO_LOAD, REPORT_LAG_MS, scaleRates } from "./segment-load.ts";
-import { AT_MAXIMUM, heatOf, mergeLimitOf, mergeReason, saturationReason, splitReason } from "./thresholds.ts";
+import { AT_MAXIMUM, heatOf, mergeLimitOf, mergeReason, oversizeReason, saturationReason, splitReason } from "./thresholds.ts";
 
 /** No reshape of a segment is requested sooner than this after a skipped one. */
 const BACKOFF_MS_MIN = 5000;
@@ -37,6 +37,8 @@ export interface ElasticTopic {
   readonly segments: readonly Segment[];
   /** Whether some node could take load off a saturated one. */
   readonly hasSpareNode: boolean;
+  /** The nodes that take streams. */
+  readonly nodeCount: number;
 }
 
 /** What earlier rounds saw of a topic's load. */
@@ -44,7 +46,7 @@ export interface TopicWatch {
   readonly sinceMs: number;
   /** Since when each hot segment has been above the split threshold, by stream id. */
   readonly hotSinceMs: ReadonlyMap<number, number>;
-  /** Since when each segment has been a main load of a saturated node, by stream id. */
+  /** Since when each segment has been a main load of a saturated node, or oversized, by stream id. */
   readonly saturatedSinceMs: ReadonlyMap<number, number>;
   /** When two neighbours were last not known to be quiet, by the stream id of the lower one. */
   readonly busyAtMs: ReadonlyMap<number, number>;
@@ -88,7 +90,7 @@ export function planTopic(elastic: ElasticTopic, before: TopicWatch | null, nowM
   const { scaling, segments } = elastic;
   const total = segments.reduce((sum, { low }) => addRates(sum, low), NO_LOAD);
   const limit = mergeLimitOf(scaling, scaleRates(total, 1 / segments.length));
-  const topicCost = segments.reduce((sum, { owner }) => sum + owner.cost, 0);
+  const topicCost = topicCostOf(segments);
   const areQuiet: QuietTest = (lower, upper) =>
     isBelow(addRates(lower.high, upper.high), limit) && !mergeRisksSaturation(lower, upper, topicCost, scaling);
   const watch = observe(elastic, areQuiet, before, nowMs);
@@ -103,14 +105,21 @@ export function planTopic(elastic: ElasticTopic, before: TopicWatch | null, nowM
   return { steps: [...splitsByLoad(elastic, watch, nowMs), ...merges], watch, dueAtMs };
 }
 
-function observe({ scaling, segments }: ElasticTopic, areQuiet: QuietTest, before: TopicWatch | null, nowMs: number): TopicWatch {
+function observe(
+  { scaling, segments, nodeCount }: ElasticTopic,
+  areQuiet: QuietTest,
+  before: TopicWatch | null,
+  nowMs: number,
+): TopicWatch {
+  const oversized = oversizedSegments(segments, nodeCount, scaling);
   const hotSinceMs = new Map<number, number>();
   const saturatedSinceMs = new Map<number, number>();
   const busyAtMs = new Map<number, number>();
   for (const [at, segment] of segments.entries()) {
     const { streamId } = segment.entry;
     if (heatOf(segment.low, scaling) > 1) hotSinceMs.set(streamId, before?.hotSinceMs.get(streamId) ?? nowMs);
-    if (isMainLoadOfSaturatedNode(segment, scaling)) saturatedSinceMs.set(streamId, before?.saturatedSinceMs.get(streamId) ?? nowMs);
+    if (isMainLoadOfSaturatedNode(segment, scaling) || oversized.has(segment))
+      saturatedSinceMs.set(streamId, before?.saturatedSinceMs.get(streamId) ?? nowMs);
     const next = segments[at + 1];
     const busyMs = next === undefined || areQuiet(segment, next) ? before?.busyAtMs.get(streamId) : nowMs;
     if (busyMs !== undefined) busyAtMs.set(streamId, busyMs);
@@ -134,13 +143,21 @@ function splitsByLoad(elastic: ElasticTopic, watch: TopicWatch, nowMs: number): 
 }
 
 /** Saturation is watched even while no node has spare capacity, so that the segment splits as soon as a node is added. */
-function overloadOf({ scaling, hasSpareNode }: ElasticTopic, segment: Segment, watch: TopicWatch, nowMs: number): Overload | null {
+function overloadOf(
+  { scaling, hasSpareNode, nodeCount }: ElasticTopic,
+  segment: Segment,
+  watch: TopicWatch,
+  nowMs: number,
+): Overload | null {
   const { entry, low, owner } = segment;
   const hotForMs = nowMs - (watch.hotSinceMs.get(entry.streamId) ?? Number.POSITIVE_INFINITY);
   if (hotForMs >= scaling.splitAfterMs) return { segment, forMs: hotForMs, reason: splitReason(low, scaling, hotForMs) };
   const saturatedForMs = nowMs - (watch.saturatedSinceMs.get(entry.streamId) ?? Number.POSITIVE_INFINITY);
   if (!hasSpareNode || saturatedForMs < scaling.splitAfterMs) return null;
-  return { segment, forMs: saturatedForMs, reason: saturationReason(low, owner.nodeId, owner.share, saturatedForMs) };
+  const reason = isMainLoadOfSaturatedNode(segment, scaling)
+    ? saturationReason(low, owner.nodeId, owner.share, saturatedForMs)
+    : oversizeReason(low, nodeCount, saturatedForMs);
+  return { segment, forMs: saturatedForMs, reason };
 }
 
 function splitBackoffMs({ splitAfterMs }: Scaling, hotAtSkipMs: number): number {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { mergeRisksSaturation, ownerLoadOf } from "../../../../src/services/topics/policy/saturation.ts";
+import { mergeRisksSaturation, oversizedSegments, ownerLoadOf } from "../../../../src/services/topics/policy/saturation.ts";
 import { evenLoad, PlanModel } from "./plan-model.ts";
 
 /** The segments stay on one node, as if the balancer could move nothing. The split threshold is 1,000 records a second. */
@@ -55,6 +55,19 @@ test("neighbours on two nodes stay apart if one node could not carry the whole t
   const risks = (upperNodeRate: number, topicCost: number) =>
     scaling !== null && mergeRisksSaturation(on(1, 20), on(2, upperNodeRate), topicCost, scaling);
   expect([risks(20, 0.4), risks(20, 1.2), risks(0, 0.2)]).toEqual([false, true, true]);
+});
+
+test("a segment with far more than an equal share is oversized only while its topic saturates some node", () => {
+  const { scaling } = new PlanModel(1).topic;
+  const alone = (nodeId: number, recordsPerSec: number, saturation: number) => {
+    const low = { recordsPerSec, bytesPerSec: 0 };
+    return { low, owner: ownerLoadOf(nodeId, { ...low, streams: [], saturation }, low) };
+  };
+  const oversizedOwners = (saturation: number, nodeCount: number) => {
+    const segments = [alone(1, 400, saturation), alone(2, 600, 0.7)];
+    return scaling === null ? null : [...oversizedSegments(segments, nodeCount, scaling)].map(({ owner }) => owner.nodeId);
+  };
+  expect([oversizedOwners(1, 3), oversizedOwners(1, 2), oversizedOwners(0.7, 3)]).toEqual([[2], [], []]);
 });
 
 test("a saturation that wavers around either limit does not make the layout oscillate", () => {
