@@ -105,6 +105,15 @@ test.each([
   expect(counts.slice(1)).toEqual([0, 0, 20]);
 });
 
+test("a merge is refused if the node has no room for the copies that it makes", async () => {
+  using nodes = new NodeGroup();
+  const producersBytesMax = 2 * DEVICE_COUNT * SLOTS_PER_ID * PRODUCER_MEMORY_BYTES;
+  const topic = await startTopic(nodes, { minSegments: 1, maxSegments: 8 }, { budgets: { ...AMPLE_BUDGETS, producersBytesMax } });
+  await topic.sendAll(devices(0, DEVICE_COUNT).map((device) => reportOf(device, 0)));
+  await topic.reshape(topic.active()[0]);
+  await expect(topic.reshape(...topic.active())).rejects.toThrow("together they have more than");
+});
+
 test("a partition takes a fleet too", async () => {
   using nodes = new NodeGroup();
   const topic = await startTopic(nodes, { partitions: 2 });

@@ -10,7 +10,7 @@
  */
 
 import type { HashRange } from "../../../domain/key-hash.ts";
-import { PRODUCER_SLOTS_MAX, PRODUCER_SLOTS_MIN } from "../../../domain/limits.ts";
+import { PRODUCER_SLOTS_MIN } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { emptyTailState, withDisplacedSenders } from "../../../engine/records/tail-state-format.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -51,11 +51,19 @@ interface Parent {
 const CLOSE: Omit<AppendRequest, "name"> = { records: [], close: true, producer: null, matchTail: null, streamSeq: null, mimeType: null };
 
 export class SegmentChanges {
+  /** The producers that children have inherited since a reshape last waited for an upload. */
+  #inheritedCount = 0;
+
   constructor(private readonly deps: SegmentChangesDeps) {}
 
   /** Replaces the parents with new segments. Throws `capacity_exceeded` if they would have too many producers. */
   async reshape(entries: readonly SegmentEntry[], ranges: readonly HashRange[], reason: string): Promise<Outcome> {
     const { clock, metadata, engine, table, ids, changes, use } = this.deps;
+    // The log cache keeps the children's first states until the next upload, even if they are sealed in turn.
+    if (this.#inheritedCount > 2 * PRODUCER_SLOTS_MIN) {
+      this.#inheritedCount = 0;
+      await engine.uploadNow();
+    }
     await ids.whenStocked(clock);
     const parents = await Promise.all(entries.map((entry) => use(entry.name, (session): Parent => ({ entry, session }))));
     const name = entries.map((entry) => entry.name).join(" and ");
@@ -71,7 +79,7 @@ export class SegmentChanges {
       return { segmentId: segment.segmentId, lo: segment.lo, hi: segment.hi, producers, displacedSenders };
     });
     const nowMs = metadata.databaseNowMs();
-    const slotsMax = supports(metadata.view, "manyProducers") ? PRODUCER_SLOTS_MAX : PRODUCER_SLOTS_MIN;
+    const slotsMax = supports(metadata.view, "manyProducers") ? this.deps.producers.mergedSlotsMax : PRODUCER_SLOTS_MIN;
     const children = ranges.map(({ lo, hi }) => {
       const producers = inheritProducers(inheritance, { lo, hi }, nowMs, slotsMax);
       if (producers === null) throw tooManyProducers(slotsMax);
@@ -100,8 +108,7 @@ export class SegmentChanges {
     for (const { streamId } of children) engine.holdUpload(streamId, decided);
     const outcome = await awaitOutcome(clock, await sent, name);
     for (const session of sessions) if (table.byId(session.streamId) === session) this.deps.producers.update(session);
-    // The log cache keeps the children's first states until the next upload, even if they are sealed in turn.
-    if (tails.some(({ producers }) => producers.size > PRODUCER_SLOTS_MIN)) engine.requestUpload();
+    for (const { producers } of tails) this.#inheritedCount += producers.size;
     return outcome;
   }
 

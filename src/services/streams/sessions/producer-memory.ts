@@ -39,6 +39,8 @@ const HOUR_MS = 3600 * 1000;
 const IDLE_STEPS_MS = [PRODUCER_IDLE_MS, KAFKA_PRODUCER_IDLE_MS, 6 * HOUR_MS, HOUR_MS];
 /** A stream keeps additional slots this long for the producers that have sent one request, and `PRODUCER_IDLE_MS` for the others. */
 const ONE_OFF_IDLE_MS = 48 * HOUR_MS;
+/** While a merge runs, its producers are in the parents, in the child, and in the child's WAL entry and upload. */
+const COPIES_IN_MERGE = 3;
 /** A stream with fewer producers forgets none, so that one crowded topic does not affect the node's other streams. */
 const MANY_PRODUCERS = 100;
 /** Looking for idle producers visits them all, so it happens no more often than this. */
@@ -98,6 +100,12 @@ export class ProducerMemory {
 
   get isOverBudget(): boolean {
     return this.#bytes > this.bytesMax;
+  }
+
+  /** The slots that a merged segment may have. */
+  get mergedSlotsMax(): number {
+    const fitting = Math.floor(this.bytesMax / (COPIES_IN_MERGE * PRODUCER_MEMORY_BYTES));
+    return Math.max(PRODUCER_SLOTS_MIN, Math.min(PRODUCER_SLOTS_MAX, fitting));
   }
 
   get stats(): ProducerStats {
