@@ -258,9 +258,9 @@ function originOf(call: Call, { record }: LeasedJob): string {
 
 /** As in SQS, the moved message is a new one. Its id follows from its place, so the destination drops a second copy. */
 function toNewRecord(message: LeasedJob): NewRecord {
-  const { key, body, isReference } = message.record;
+  const { key, body, isReference, eventTimeMs } = message.record;
   if (isReference) throw new SqsError("UnsupportedOperation", "A message is a payload, which only pico queue redrive can bring back.");
   const copyId = copyIdHeader(parseReceipt(message.receipt)?.streamId ?? 0, message.record);
   const kept = movedHeadersOf(message.record).filter(({ name }) => name !== SQS_HEADERS.id);
-  return { key, body, headers: [...kept, textHeader(SQS_HEADERS.id, placeIdOf(message)), copyId] };
+  return { key, body, eventTimeMs, headers: [...kept, textHeader(SQS_HEADERS.id, placeIdOf(message)), copyId] };
 }

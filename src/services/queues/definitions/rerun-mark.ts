@@ -24,6 +24,8 @@ export interface RerunMark {
   readonly queueId: number;
   /** When the attempt began. */
   readonly atMs: number;
+  /** That of the replacement's record, which has it from the dead job. */
+  readonly eventTimeMs?: number | undefined;
 }
 
 /** `serial` is a whole number that keeps apart the ids of attempts that begin in the same millisecond. */

@@ -1,6 +1,8 @@
 /** Makes the record of the job that replaces a dead one in a rerun. Pure. */
 import { isSubjectHeader, SUBJECT_HEADER } from "../../../domain/auth/subject-header.ts";
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
+import { supports } from "../../../metadata/commands/features.ts";
+import type { View } from "../../../metadata/state/view.ts";
 import { inheritanceOf } from "../../../wire/header-inheritance.ts";
 import { MOVE_HEADERS } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
@@ -12,21 +14,24 @@ import { headersOfMark, type RerunMark } from "../definitions/rerun-mark.ts";
 const MOVE_NAMES: ReadonlySet<string> = new Set(Object.values(MOVE_HEADERS));
 
 /** `dead` is the job as it was sent. */
-export function toReplacement(dead: StoredRecord, mark: RerunMark, edit: RerunRequest["edit"]): NewRecord {
+export function toReplacement(view: View, dead: StoredRecord, mark: RerunMark, edit: RerunRequest["edit"]): NewRecord {
   const { key, body, isReference } = dead;
+  // An older node takes any record with an event time for an ordinary job, and would run it even if the rerun fails.
+  const eventTimeMs = supports(view, "eventTimes") ? dead.eventTimeMs : undefined;
   const sentId = sentIdOf(dead);
   const headers = [
     ...dead.headers.filter(({ name }) => inheritanceOf(name).redrive === "keep" && !MOVE_NAMES.has(name)),
     ...(sentId === null ? [] : [textHeader(MOVE_HEADERS.firstMessageId, sentId)]),
-    ...headersOfMark(mark),
+    ...headersOfMark({ ...mark, eventTimeMs }),
     textHeader(MESSAGE_HEADERS.deliverAt, 0),
   ];
-  if (edit === null) return { key, headers, body, ...(isReference === true && { isReference }) };
+  if (edit === null) return { key, headers, body, eventTimeMs, ...(isReference === true && { isReference }) };
   // The first sender has not written this body, so the record must not have its subject.
   const subject = edit.subject === null ? [] : [textHeader(SUBJECT_HEADER, edit.subject)];
   return {
     key,
     headers: [...headers.filter(({ name }) => !isSubjectHeader(name)), ...subject],
     body: edit.bodyBase64 === null ? null : Buffer.from(edit.bodyBase64, "base64"),
+    eventTimeMs,
   };
 }

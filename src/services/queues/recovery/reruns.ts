@@ -122,7 +122,7 @@ export class Reruns {
       this.#open(id);
       let replacement: JobOrigin | null = null;
       try {
-        const appended = toReplacement(dead.job.record, mark, request.edit);
+        const appended = toReplacement(this.context.view, dead.job.record, mark, request.edit);
         replacement = await this.#append(appended);
         await new StepCopier(this.context, streams).copy(stream, offsets, replacement);
         await this.#commit(dead, { id, replacement, appended, request, keptCount: offsets.length }, effects);

@@ -23,8 +23,9 @@ export function replacementOf({ state, queue, queueId }: QueueContext, streamId:
   if (mark === null) return null;
   const rerun = state.reruns.findByReplacement(originOf({ record, segmentId: state.segmentIdOf(streamId) }));
   if (rerun !== undefined) return rerun.error === undefined ? { status: "committed" } : { status: "invalid", error: rerun.error };
-  // A rerun never gives its record an event time.
-  if (mark.source !== state.config.settings.source || record.eventTimeMs !== undefined) return null;
+  // A copy from Kafka usually has a time of its own.
+  const hasOtherTime = record.eventTimeMs !== undefined && record.eventTimeMs !== mark.eventTimeMs;
+  if (mark.source !== state.config.settings.source || hasOtherTime) return null;
   // The queue has been deleted and created again. It has lost the dead job, so this record may be all that is left of it.
   if (mark.queue === queue && mark.queueId !== queueId) return null;
   if (state.reruns.isOpen(mark.id)) return { status: "open", id: mark.id };
