@@ -115,6 +115,8 @@ export class PicoStreamClient implements StreamClient {
       isShared: true,
       batchRecordsMax: options.batchRecordsMax,
       queueBytesMax: CLI_QUEUE_BYTES,
+      // The command stops at a future time anyway, and only the server knows the limit.
+      eventTimeAheadMsMax: Number.POSITIVE_INFINITY,
       signal: options.signal,
       onBatch: ({ start, next }, count) => options.onAck({ count, start, next: start === null ? null : String(next) }),
     });

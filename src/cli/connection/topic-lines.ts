@@ -22,6 +22,8 @@ export async function openTopicLines(topic: PicoTopic, options: LineOptions): Pr
     id: options.topicProducerId,
     isShared: true,
     lanesMax: CLI_TOPIC_LANES,
+    // The command stops at a future time anyway, and only the server knows the limit.
+    eventTimeAheadMsMax: Number.POSITIVE_INFINITY,
     batchRecordsMax: options.batchRecordsMax,
     signal,
     onBatch: (result, count) => {

@@ -19,5 +19,7 @@ export const PRODUCER_QUEUE_BYTES = 16 * MIB;
 /** Leaves space for framing, so that a request stays below the default 1 MiB limit of gateways. */
 export const PRODUCER_BATCH_BYTES = 1 * MIB - 16 * KIB;
 export const PRODUCER_BATCH_RECORDS = 1000;
+/** A minute below the server's default limit, because the two clocks may differ. */
+export const PRODUCER_EVENT_TIME_AHEAD_MS = 59 * 60_000;
 /** Maximum number of calls waiting for space in a producer's queue. Further calls are rejected. */
 export const PRODUCER_CALLS_WAITING_MAX = 10_000;

@@ -68,6 +68,7 @@ const POSITION_MEMBERS: readonly string[] = ["seq", "segment", "timestampMs", "t
 const OTHER_TIME_NAMES: readonly string[] = ["eventTime", "event_time_ms", "timestamp", "timestampMs", "time"];
 const TIME_NAMES: readonly string[] = [...EVENT_TIME_MEMBERS, ...OTHER_TIME_NAMES];
 const JSON_OPTIONS: readonly string[] = ["key", "headers", "eventTimeMs"];
+const JSON_WRITE_OPTIONS: readonly string[] = [...JSON_OPTIONS, "signal"];
 /** Those of a stream and of a topic, because a program may pass the same options to either. */
 const APPEND_OPTIONS: readonly string[] = ["producer", "expectedTail", "close", "create", "partitions", "signal"];
 const RECORD_FORM = "{ key, headers, body }";
@@ -154,10 +155,10 @@ export function toJsonRecords<Value>(values: Value | readonly Value[], options: 
   return listOfValues(values).map((value) => toJsonRecord(value as Value, options ?? {}));
 }
 
-/** A member of `own` replaces that of `defaults`. */
+/** A member of `own`, which is the second argument of a producer's call, replaces that of `defaults`. */
 export function toJsonRecord<Value>(value: Value, defaults: JsonRecordOptions<Value>, own: JsonRecordOptions<Value> = {}): NewRecord {
   rejectDataInOptions(own, ["body"], "the value is the body");
-  rejectUnknownOptions(own, JSON_OPTIONS);
+  rejectUnknownOptions(own, JSON_WRITE_OPTIONS);
   const body = encodeJson(value);
   const { key: keyOption = defaults.key ?? null, headers: headersOption = defaults.headers ?? [] } = own ?? {};
   const key = typeof keyOption === "function" ? keyOption(value) : keyOption;

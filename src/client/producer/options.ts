@@ -47,6 +47,12 @@ export interface ProducerOptions<Result extends TakenBatch = TakenBatch> {
   readonly queueBytesMax?: number;
   /** Maximum records queued or in flight. @default 10000 */
   readonly queueRecordsMax?: number;
+  /**
+   * A record whose event time is further ahead of this machine's clock is rejected, and the producer continues. Keep it below the setting
+   * `kafkaTimestampAheadMs`, because a batch that the server rejects fails the producer.
+   * @default 3540000, which is 59 minutes
+   */
+  readonly eventTimeAheadMsMax?: number;
   /** Retry limits for each outage. @default the client's `retry` */
   readonly retry?: RetryOptions;
   /** Called, in order, for each request that the stream accepted, with the number of records in it. */

@@ -151,3 +151,34 @@ test("the client refuses a time under another name, and where it cannot be store
   await expect(stream.appendPayload(new Blob(["a"]), loose({ eventTimeMs: NOON_MS }))).rejects.toThrow("would not be stored");
   expect(() => stream.outboxStatement(loose({ body: "a", eventTimeMs: NOON_MS }))).toThrow("the outbox cannot hold");
 });
+
+test.each(["stream", "topic"] as const)("the JSON producer of a %s takes a signal beside a value's fields", async (kind) => {
+  await createStream(cluster.first, `signal-${kind}`);
+  const producer = client[kind](`/signal-${kind}`).jsonProducer({ id: "p" });
+  const { signal } = new AbortController();
+  await producer.write(1, { signal });
+  await producer.append(2, { eventTimeMs: NOON_MS, signal });
+  await producer.close();
+  expect(await timesOf(`signal-${kind}`)).toEqual([undefined, NOON_MS]);
+});
+
+test.each(["stream", "topic"] as const)("a producer of a %s rejects only the record whose time is in the future", async (kind) => {
+  const name = `clock-${kind}`;
+  await createStream(cluster.first, name);
+  const handle = client[kind](`/${name}`);
+  const tomorrowMs = Date.now() + DAY_MS;
+  const records = handle.producer({ id: "records" });
+  await records.write({ body: "before", eventTimeMs: NOON_MS });
+  await expect(records.write({ body: "wrong clock", eventTimeMs: tomorrowMs })).rejects.toThrow("eventTimeAheadMsMax");
+  await records.close();
+  const values = handle.jsonProducer({ id: "values", eventTimeMs: (timeMs: number) => timeMs });
+  await expect(values.append(tomorrowMs)).rejects.toMatchObject({ code: "bad_request" });
+  await values.write(NOON_MS + 1);
+  await values.close();
+
+  await handle.updateSettings({ kafkaTimestampAheadMs: 2 * DAY_MS });
+  const forecasts = handle.producer({ id: "forecasts", eventTimeAheadMsMax: 2 * DAY_MS });
+  await forecasts.write({ body: "forecast", eventTimeMs: tomorrowMs });
+  await forecasts.close();
+  expect(await timesOf(name)).toEqual([NOON_MS, NOON_MS + 1, tomorrowMs]);
+});
