@@ -10,7 +10,7 @@ import { sizeOf } from "./merge-runs.ts";
 /** The sample covers the current period and the one before it. */
 const PERIOD_MS = 10_000;
 const SAMPLES_PER_PERIOD = 512;
-/** Fewer records say too little about the load. */
+/** Fewer records say too little about the load, unless they all repeat one key. */
 const SAMPLES_MIN = 32;
 /** A key with more than this share of the load is hot: a split leaves most of the load in one child. */
 const HOT_KEY_SHARE = 0.5;
@@ -102,11 +102,14 @@ export class LoadSample {
 
   /** The estimated share of each sampled hash, by ascending hash. Empty if too little is known. */
   #sharesByHash(): HashShare[] {
-    if (this.#periods.reduce((count, { hashes }) => count + hashes.length, 0) < SAMPLES_MIN) return [];
     const loads = new Map<number, number>();
     for (const { hashes, weights, seenCount } of this.#periods) {
       for (const [at, hash] of hashes.entries()) loads.set(hash, (loads.get(hash) ?? 0) + ((weights[at] ?? 0) * seenCount) / hashes.length);
     }
+    const sampleCount = this.#periods.reduce((count, { hashes }) => count + hashes.length, 0);
+    // A few large appends a second can overload a segment. If their key went unnoticed, the segment would be halved again and again.
+    const repeatsOneKey = loads.size === 1 && sampleCount > 1;
+    if (sampleCount < SAMPLES_MIN && !repeatsOneKey) return [];
     const total = loads.values().reduce((sum, load) => sum + load, 0);
     return Array.from(loads, ([hash, load]) => ({ hash, share: load / total })).sort((left, right) => left.hash - right.hash);
   }

@@ -61,3 +61,14 @@ test(
   },
   TEST_MS,
 );
+
+test(
+  "a key that overloads its segment with a few large appends is found hot too, so the segment is not halved again and again",
+  async () => {
+    const model = { nodeCapacity: 100, recordsPerSample: 100, isCoupled: false };
+    using loaded = await LoadedTopic.start(2, { splitRecordsPerSec: 1000, splitAfterMs: 5000 }, model);
+    await loaded.run(45, 100, () => "device-7");
+    expect([loaded.active.length, await hotKeysOf(loaded)]).toEqual([1, ["device-7"]]);
+  },
+  TEST_MS,
+);
