@@ -6,8 +6,8 @@ resources:
   - pico.yaml
   # For a nightly backup:
   # - backup.yaml
-  # To scale with the load. Then delete `replicas` below:
-  # - autoscaler.yaml
+# To scale with the load, enable this and delete `replicas`. A running cluster first needs a step from docs/operate/kubernetes.md.
+# components: [autoscaler]
 replicas:
   # The number of nodes. Change it here, because the next apply undoes `kubectl scale`.
   - name: pico

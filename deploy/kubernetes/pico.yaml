@@ -9,7 +9,8 @@ metadata:
   annotations:
     ignore-check.kube-linter.io/unset-cpu-requirements: A node that a CPU limit throttles can miss heartbeats and be fenced.
 spec:
-  # There is no `replicas`. kustomization.yaml sets it, or else autoscaler.yaml does.
+  # kustomization.yaml replaces this.
+  replicas: 3
   # Before Kubernetes 1.34, a rolling update ignores this with the policy Parallel. --shutdown-drain-sec still spaces the stops.
   minReadySeconds: 10
   serviceName: pico-nodes

@@ -103,6 +103,10 @@ test("a pod has a fixed id and Kafka address, requires tokens, advertises its ow
   });
 });
 
+test("the manifest keeps its three nodes if it is applied without the kustomization", () => {
+  expect(readResources("pico.yaml")[0]).toMatchObject({ spec: { replicas: 3 } });
+});
+
 test("a headless Service gives each pod the name that it advertises to Kafka clients, whether or not it is ready", () => {
   const [nodes, ...others] = readResources("pico.yaml");
   expect(nodes).toMatchObject({ kind: "StatefulSet", spec: { serviceName: "pico-nodes", ordinals: { start: 1 } } });

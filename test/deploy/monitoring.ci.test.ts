@@ -38,7 +38,7 @@ const dashboard: Dashboard = JSON.parse(readShipped("deploy/grafana/picomq.json"
 const panelQueries = dashboard.panels.flatMap(({ targets = [] }) =>
   targets.map(({ expr, legendFormat = "" }) => ({ expr, caption: legendFormat })),
 );
-const autoscaler = Bun.YAML.parse(readShipped("deploy/kubernetes/autoscaler.yaml")) as {
+const autoscaler = Bun.YAML.parse(readShipped("deploy/kubernetes/autoscaler/scaled-object.yaml")) as {
   spec: { triggers: { metadata: { query: string } }[] };
 };
 const autoscalerQueries = autoscaler.spec.triggers.map(({ metadata }) => ({ expr: metadata.query, caption: "" }));

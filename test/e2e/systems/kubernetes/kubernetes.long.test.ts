@@ -125,7 +125,7 @@ describeAsRoot("the Kubernetes manifests", ["ip", "curl", "openssl", "micromamba
     await editor.run("kubectl -n pico apply edit-last-applied statefulset/pico");
     const path = join(sandbox.directory, "manifests/kustomization.yaml");
     writeFileSync(path, readFileSync(path, "utf8").replace(/^replicas:\n(?: .*\n)+/m, ""));
-    await applyWith({ "# - autoscaler.yaml": "- autoscaler.yaml" });
+    await applyWith({ "# components:": "components:" });
     const { kind, name } = (await get("scaledobject/pico")).spec.scaleTargetRef;
     expect((await get(`${kind}/${name}`)).spec.replicas).toBe(replicas);
     await shell.run(`kubectl -n pico scale statefulset/pico --replicas=7\n${APPLY}`);

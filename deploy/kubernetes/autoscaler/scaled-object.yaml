@@ -12,8 +12,8 @@ spec:
     kind: StatefulSet
     name: pico
   minReplicaCount: 3
-  # Each node opens connections to Postgres, so check its max_connections before you raise this.
-  maxReplicaCount: 8
+  # Each node takes up to 12 of the 100 connections that Postgres allows by default. Check max_connections before you raise this.
+  maxReplicaCount: 6
   advanced:
     horizontalPodAutoscalerConfig:
       behavior:
