@@ -3,6 +3,7 @@ import { Batcher } from "./batches.ts";
 import { formatOfName } from "./file-format.ts";
 import { FileParts } from "./file-parts.ts";
 import type { ImportHistory } from "./import-history.ts";
+import { NoExport } from "./input/exported-row.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { FileRow, RecordOrigin } from "./input/reader.ts";
 import type { RecordScanner } from "./record-scanner.ts";
@@ -26,15 +27,20 @@ export class EarlierImports {
 
   /** Returns the source as it must be read. Throws `InvalidFile`. */
   async identify(source: Source): Promise<IdentifiedSource> {
-    const first = await this.#firstRow(source).catch((error: unknown) => {
-      // The check reports this too, after its notes on the lines that it has skipped.
-      if (error instanceof InvalidFile && formatOfName(source.name) === "csv") return undefined;
-      throw error;
-    });
-    if (first?.origin === undefined) return { source, origin: null };
     const literal: Source = { ...source, isLiteral: true };
+    let first: FileRow | undefined;
+    try {
+      first = await this.#firstRow(source);
+    } catch (error) {
+      if (!(error instanceof InvalidFile)) throw error;
+      if (error.cause instanceof NoExport) return { source: literal, origin: null };
+      if (await this.has(literal)) return this.#withOrigin(literal);
+      // The check reports this too, after its notes on the lines that it has skipped.
+      if (formatOfName(source.name) !== "csv") throw error;
+    }
+    if (first?.origin === undefined) return { source, origin: null };
     if (first.isConverted !== true || (await this.has(source)) || !(await this.has(literal))) return { source, origin: first.origin };
-    return { source: literal, origin: (await this.#firstRow(literal))?.origin ?? null };
+    return this.#withOrigin(literal);
   }
 
   /** Whether an earlier import began with the source's records, in this order. */
@@ -63,6 +69,10 @@ export class EarlierImports {
     const batcher = new Batcher(this.scanner.label);
     batcher.add(first);
     return this.#known.endsOf(batcher.hash()).size > 0;
+  }
+
+  async #withOrigin(source: Source): Promise<IdentifiedSource> {
+    return { source, origin: (await this.#firstRow(source))?.origin ?? null };
   }
 
   async #firstRow(source: Source): Promise<FileRow | undefined> {

@@ -6,10 +6,11 @@
 import { type FileSlices, type Sequence, sliceExports } from "./export-slices.ts";
 import { type ExportedSource, type SurveyDeps, type SurveyedFile, surveyFiles } from "./export-survey.ts";
 import { KeyLayout } from "./exports/key-layout.ts";
-import { bySegment, byTime, type StartTimes } from "./exports/origin-order.ts";
+import { bySegment, byTime } from "./exports/origin-order.ts";
+import { ReusedPositions } from "./exports/positions.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
-import { areAsExported, groupByOverlap, type SortDeps, sortGroup, sortTable } from "./sorted-sources.ts";
-import { invalidOperand, isInOwnTable, type Source, streamDirectoryOf } from "./sources.ts";
+import { areAsExported, groupByOverlap, rejectContradiction, type SortDeps, sortGroup, sortTable, type Times } from "./sorted-sources.ts";
+import { invalidOperand, isInOwnTable, ownTableOf, type Source, streamDirectoryOf } from "./sources.ts";
 
 export interface ExportOrderDeps extends SurveyDeps, SortDeps {}
 
@@ -52,19 +53,23 @@ export async function inExportOrder(deps: ExportOrderDeps, given: readonly Sourc
   }
   if (exported.length === 0) return { sources, slices: new Map(), partitioning: BY_KEY };
   checkOneStreamEach(exported);
+  if (options.isFileOrder) rejectTables(exported);
 
   const layout = new KeyLayout(options.partitions);
-  const files = await surveyFiles(deps, exported, layout);
+  const reuse = new ReusedPositions();
+  const files = await surveyFiles(deps, exported, { layout, reuse });
   const exportedPaths = new Set(exported.map(({ source }) => source.path));
   const partitioning = findPartitioning(deps, files, layout, options);
   if (options.isFileOrder || !hasKnownOrder(files, layout)) return { sources, slices: new Map(), partitioning };
+
+  if (!reuse.isFound) for (const { source, contradiction } of files) await rejectContradiction(deps, source, contradiction);
 
   const startTimes = layout.startTimes();
   const isExported = ({ path }: Source): boolean => exportedPaths.has(path);
   const start = sources.findIndex(isExported);
   const sequences: Sequence[] = [
     { sources: sources.slice(0, start) },
-    ...(await orderFiles(deps, files, startTimes)),
+    ...(await orderFiles(deps, files, { startTimes, reuse })),
     { sources: sources.slice(start).filter((source) => !isExported(source)) },
   ];
   const slices = layout.mayNeedRounds ? await sliceExports(deps, sequences, startTimes) : new Map();
@@ -77,6 +82,11 @@ function checkOneStreamEach(exported: readonly ExportedSource[]): void {
     if (operand === null || second === undefined) continue;
     throw invalidOperand(operand, `holds the exports of several streams, such as ${first} and ${second}; name the ones to import`);
   }
+}
+
+function rejectTables(exported: readonly ExportedSource[]): void {
+  const file = exported.find(({ source }) => isInOwnTable(source.path));
+  if (file !== undefined) throw new InvalidFile(`${file.source.name}: belongs to a table, whose files can repeat rows; omit --file-order`);
 }
 
 function findPartitioning(
@@ -116,14 +126,24 @@ function hasKnownOrder(files: readonly SurveyedFile[], layout: KeyLayout): boole
   );
 }
 
-async function orderFiles(deps: SortDeps, files: readonly SurveyedFile[], startTimes: StartTimes): Promise<Sequence[]> {
+/** Each table is sorted by itself, because equal positions only mean the same record within one stream. */
+async function orderFiles(deps: SortDeps, files: readonly SurveyedFile[], times: Times): Promise<Sequence[]> {
   const byAge = files.toSorted((left, right) => byTime(left.oldest, right.oldest));
-  if (files.some(({ source }) => isInOwnTable(source.path))) return [{ sources: await sortTable(deps, byAge, startTimes) }];
-  const streams = [...Map.groupBy(byAge, ({ source }) => streamDirectoryOf(source)).values()];
+  const sequences: Sequence[] = [];
+  for (const [table, each] of Map.groupBy(byAge, ({ source }) => ownTableOf(source))) {
+    if (table === null) sequences.push(...(await orderPlainFiles(deps, each, times)));
+    else sequences.push({ sources: await sortTable(deps, each, times.startTimes) });
+  }
+  return sequences;
+}
+
+/** The oldest file must come first. Directories only count as separate streams if their positions show that. */
+async function orderPlainFiles(deps: SortDeps, files: readonly SurveyedFile[], times: Times): Promise<Sequence[]> {
+  const streams = times.reuse.isFound ? [...Map.groupBy(files, ({ source }) => streamDirectoryOf(source)).values()] : [files];
   if (streams.every(areAsExported)) return streams.map(segmentBySegment);
   const sequences: Sequence[] = [];
-  for (const group of groupByOverlap(files, startTimes)) {
-    sequences.push(areAsExported(group) ? segmentBySegment(group) : { sources: await sortGroup(deps, group, startTimes) });
+  for (const group of groupByOverlap(files, times.startTimes)) {
+    sequences.push(areAsExported(group) ? segmentBySegment(group) : { sources: await sortGroup(deps, group, times) });
   }
   return sequences;
 }

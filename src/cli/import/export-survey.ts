@@ -2,10 +2,13 @@
 import { BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import type { KeyLayout } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
+import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { OriginColumn, RecordOrigin } from "./input/reader.ts";
 import type { RecordScanner } from "./record-scanner.ts";
 import type { Source } from "./sources.ts";
+
+const EXCERPT_CHARACTERS = 40;
 
 export interface ExportedSource {
   readonly source: Source;
@@ -21,6 +24,14 @@ export interface SurveyedFile extends ExportedSource {
   readonly hasOneSegment: boolean;
   /** The columns that any row lacks. */
   readonly missing: ReadonlySet<OriginColumn>;
+  /** Between neighbouring rows of a segment. */
+  readonly contradiction: Contradiction | null;
+}
+
+/** What is learned from the rows of all files together. */
+export interface Findings {
+  readonly layout: KeyLayout;
+  readonly reuse: ReusedPositions;
 }
 
 export interface SurveyDeps {
@@ -29,11 +40,11 @@ export interface SurveyDeps {
   readonly onSurveyed: (fraction: number) => void;
 }
 
-/** Adds all rows to `layout`, and returns the files in the order of their segments. Throws `InvalidFile`. */
-export async function surveyFiles(deps: SurveyDeps, files: readonly ExportedSource[], layout: KeyLayout): Promise<SurveyedFile[]> {
+/** Adds all rows to `findings`, and returns the files in the order of their segments. Throws `InvalidFile`. */
+export async function surveyFiles(deps: SurveyDeps, files: readonly ExportedSource[], findings: Findings): Promise<SurveyedFile[]> {
   const surveyed: SurveyedFile[] = [];
   for (const [index, file] of files.toSorted((left, right) => bySegment(left.first, right.first)).entries()) {
-    surveyed.push(await surveyFile(deps.scanner, file, layout, (share) => deps.onSurveyed((index + share) / files.length)));
+    surveyed.push(await surveyFile(deps.scanner, file, findings, (share) => deps.onSurveyed((index + share) / files.length)));
   }
   return surveyed;
 }
@@ -41,10 +52,11 @@ export async function surveyFiles(deps: SurveyDeps, files: readonly ExportedSour
 async function surveyFile(
   scanner: RecordScanner,
   { source, first }: ExportedSource,
-  layout: KeyLayout,
+  { layout, reuse }: Findings,
   onProgress: (share: number) => void,
 ): Promise<SurveyedFile> {
   const file = { source, first, oldest: first, newest: first, isSorted: true, hasOneSegment: true, missing: new Set<OriginColumn>() };
+  const finder = new ContradictionFinder();
   let count = 0;
   let share = 0;
   const advance = (fraction: number): void => {
@@ -55,6 +67,8 @@ async function surveyFile(
     ({ key, origin }) => {
       if (origin === undefined) throw new InvalidFile("a file changed during the import");
       layout.add(key, origin);
+      reuse.add(origin);
+      finder.add(origin);
       for (const column of origin.missing ?? []) file.missing.add(column);
       file.hasOneSegment &&= origin.segment === first.segment;
       if (byTime(origin, file.newest) >= 0) file.newest = origin;
@@ -67,5 +81,11 @@ async function surveyFile(
     },
     { advance },
   );
-  return file;
+  const { doubtfulCell } = scanner.binaryTextOf(source);
+  if (doubtfulCell !== null && source.isLiteral !== true) {
+    throw new InvalidFile(
+      `${source.name}: the value_binary ${JSON.stringify(doubtfulCell.slice(0, EXCERPT_CHARACTERS))} may be base64 or the bytes themselves; save the rows as Parquet`,
+    );
+  }
+  return { ...file, contradiction: finder.found };
 }

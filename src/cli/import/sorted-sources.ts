@@ -9,6 +9,7 @@ import { formatCount } from "../../lib/format-count.ts";
 import type { EarlierImports } from "./earlier-imports.ts";
 import type { SurveyedFile } from "./export-survey.ts";
 import { bySegment, byTime, type StartTimes, withCorrectedTime } from "./exports/origin-order.ts";
+import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
 import type { RowSorter, Run, SortedRow } from "./exports/row-sorter.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { FileRow, RecordOrigin } from "./input/reader.ts";
@@ -25,6 +26,12 @@ export interface SortDeps {
   readonly note: (text: string) => void;
   /** Reports the number of rows that have been read for one sort. */
   readonly onSorted: (count: number) => void;
+}
+
+/** What the first pass has found out about the times of all rows. */
+export interface Times {
+  readonly startTimes: StartTimes;
+  readonly reuse: ReusedPositions;
 }
 
 interface SortedFile {
@@ -60,7 +67,7 @@ export function groupByOverlap(files: readonly SurveyedFile[], startTimes: Start
 }
 
 /** Returns the sources that replace one group, in their order. Throws `InvalidFile`. */
-export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], startTimes: StartTimes): Promise<Source[]> {
+export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], { startTimes, reuse }: Times): Promise<Source[]> {
   const { sorter, earlier, note } = deps;
   const [only] = files;
   if (files.length === 1 && only?.isSorted === true && startTimes.size === 0) return [only.source];
@@ -74,6 +81,7 @@ export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], 
     }
     const file = { source, runs: await writeRuns(deps, source, startTimes) };
     const alone = sortedSource(sorter, file);
+    if (!isSorted && !reuse.isFound) await checkSortedTimes(deps, alone);
     if (files.length > 1 && (await earlier.has(alone))) known.push(alone);
     else added.push(file);
   }
@@ -84,6 +92,29 @@ export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], 
   const [example] = known;
   if (example !== undefined) note(`${example.name}: was imported before, so its records come before older ones in ${sorted.name}`);
   return [...known, sorted];
+}
+
+/** Throws `InvalidFile`, unless an earlier import has begun with the file as it is. */
+export async function rejectContradiction({ earlier }: SortDeps, source: Source, contradiction: Contradiction | null): Promise<void> {
+  if (contradiction === null || (await earlier.has(source))) return;
+  const { segment, lowerSeq, higherSeq } = contradiction;
+  throw new InvalidFile(
+    `${source.name}: the order of its records is unknown, because in segment ${segment}, seq ${higherSeq} has an earlier timestamp than ` +
+      `seq ${lowerSeq}; save the file with the export's own times in UTC, which are in pico_timestamp if that exists, ` +
+      "or put its rows in order and add --file-order",
+  );
+}
+
+/** In a shuffled file, two rows that contradict each other may only become neighbours once they are sorted. */
+async function checkSortedTimes(deps: SortDeps, sorted: SortedSource): Promise<void> {
+  const finder = new ContradictionFinder();
+  let count = 0;
+  for (const { origin } of sorted.readSorted()) {
+    finder.add(origin);
+    count += 1;
+    if (count % BATCH_RECORDS_MAX === 0) await deps.scanner.pause();
+  }
+  await rejectContradiction(deps, sorted, finder.found);
 }
 
 /** A table moves its rows to other files, so only all of them together can be recognised. Throws `InvalidFile`. */

@@ -31,7 +31,8 @@ export function exportedCsvReader(header: readonly string[], dialect: CsvDialect
       hasNoted = true;
       context.note(`line ${row.line} has a value that the conversion to CSV seems to have changed; to keep the bodies, import Parquet`);
     }
-    const cellOf = (column: Column): string => {
+    const cellOf = (column: Column): string | undefined => {
+      if (!names.includes(nameOf(column))) return undefined;
       const text = textOf(column);
       if (column === "headers") return headersAsJson(text, row.line);
       // Some programs quote every cell, so an empty text only counts in the columns that can hold one.

@@ -100,8 +100,9 @@ export class KeyLayout {
   #seemsElastic(): boolean {
     if (this.hasRanges()) return true;
     const spans = this.#keyedSpans();
-    // With few keys, only a topic that has never split, or one whose keys have moved, can be recognised.
+    // With few keys, no segment shows a range by itself, so they are compared.
     if (this.hasMovedKeys) return spans.every((left) => spans.every((right) => left === right || !sharesHashesAndTime(left, right)));
+    if (areSeparated(spans)) return true;
     const count = this.highestSegment + 1;
     const rangeOf = (hash: number): number => Math.floor((hash * count) / HASH_SPACE);
     const fitsEqualRanges = spans.every(({ id, lowestHash, highestHash }) => rangeOf(lowestHash) === id && rangeOf(highestHash) === id);
@@ -163,6 +164,22 @@ export class KeyLayout {
 /** Whether the hashes lie closer together than those of a partition would, which are spread over the whole space. */
 function isNarrow({ lowestHash, highestHash, hashes }: SegmentSpan): boolean {
   return hashes.size * ((highestHash - lowestHash) / HASH_SPACE) ** (hashes.size - 1) < SEGMENT_COINCIDENCE_MAX;
+}
+
+/** Whether no two segments share hashes, although there are too many keys for that to happen by chance. */
+function areSeparated(spans: readonly SegmentSpan[]): boolean {
+  const ordered = spans.toSorted((left, right) => left.lowestHash - right.lowestHash);
+  // Of all orders of the hashes, the share in which those of each segment are next to each other.
+  let chance = 1;
+  let keyCount = 0;
+  for (const [at, span] of ordered.entries()) {
+    const previous = ordered[at - 1];
+    if (previous !== undefined && sharesHashes(previous, span)) return false;
+    chance *= at + 1;
+    for (let count = 1; count <= span.hashes.size; count++) chance *= count / (keyCount + count);
+    keyCount += span.hashes.size;
+  }
+  return chance < COINCIDENCE_MAX;
 }
 
 function sharesHashes(left: SegmentSpan, right: SegmentSpan): boolean {

@@ -5,14 +5,20 @@ import type { RecordHeader } from "../../../engine/records/record.ts";
 import { assert } from "../../../lib/assert.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isObject } from "../../../lib/encoding/json-value.ts";
-import { decodeBase64, decodeBlobText, toExportedTimeMs } from "./converted-cells.ts";
+import { decodeBase64, toExportedTimeMs } from "./converted-cells.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import { type FileRow, type ImportFormat, ORIGIN_COLUMNS, type ReadContext, type RecordOrigin, type RowPosition } from "./reader.ts";
 
 /** What a query must select at least. Some programs cannot write lists or binary data as CSV. */
 const ESSENTIAL_COLUMNS = [...ORIGIN_COLUMNS, "key", "value"] as const;
+/** What a record may have had beyond those. */
+const OPTIONAL_COLUMNS = ["key_binary", "headers", "value_binary", "event_time"] as const;
+const IF_NO_EXPORT = "if the file is not an export, rename its column value";
 /** An export's own JSON Lines have a `T` before the time. */
 const SQL_TIME_START = /^"\d{4}-\d\d-\d\d /;
+
+/** A file has the names of an export's essential columns, but other things in them. */
+export class NoExport extends InvalidFile {}
 
 /** Bytes, a time, or JSON text. */
 export type Cell = Uint8Array | Date | string;
@@ -47,28 +53,43 @@ export function noteUnrecognisedExport(columns: readonly string[], context: Read
   if (context.isLiteral || !columns.includes("segment") || !columns.includes("seq")) return;
   context.note(
     "has some columns of an export, but counts as plain rows, which become JSON objects in the order of the file; " +
-      `to restore the records and their order, save exactly the columns ${ESSENTIAL_COLUMNS.join(", ")}, or all of the export's`,
+      "to restore the records and their order, save all columns of the export, and no others",
   );
 }
 
 /** Reads the rows of one file, in their order. */
 export class ExportedRows {
-  /** Set by the first value that cannot be DuckDB's text of a blob. All values of a file have one type. */
-  #hasTextValues = false;
-  /** Set by the first cell of a `_binary` column that is DuckDB's text of a blob, and cannot be base64. */
-  #hasBlobText = false;
   /** Null before the first row. */
   #lacksColumns: boolean | null = null;
 
   constructor(
-    private readonly context: Pick<ReadContext, "isLiteral" | "pathSegment">,
+    private readonly context: Pick<ReadContext, "isLiteral" | "pathSegment" | "binaryText" | "note">,
     private readonly format: ImportFormat,
   ) {}
 
   /** Throws `InvalidFile`. */
   read(fileCellOf: FileCellOf, position: RowPosition): FileRow {
-    const cellOf: CellOf = (column) => fileCellOf(column) ?? "null";
+    const isFirst = this.#lacksColumns === null;
     this.#lacksColumns ??= RECORD_COLUMNS.some((column) => fileCellOf(column) === undefined);
+    if (!this.#lacksColumns) return this.#read(fileCellOf, position);
+    if (isFirst) this.#noteLackingColumns(fileCellOf);
+    try {
+      return this.#read(fileCellOf, position);
+    } catch (error) {
+      if (error instanceof InvalidFile) error.message += `; ${IF_NO_EXPORT}`;
+      throw error;
+    }
+  }
+
+  #noteLackingColumns(fileCellOf: FileCellOf): void {
+    const lacking = OPTIONAL_COLUMNS.filter((column) => fileCellOf(column) === undefined).join(", ");
+    this.context.note(
+      `counts as an export, so each body is only the column value; it lacks ${lacking}, so any data in those is lost; ${IF_NO_EXPORT}`,
+    );
+  }
+
+  #read(fileCellOf: FileCellOf, position: RowPosition): FileRow {
+    const cellOf: CellOf = (column) => fileCellOf(column) ?? "null";
     if (cellOf("payload_key") !== "null") {
       throw invalidRow(position, "refers to a payload, which is not in the file; remove the rows whose payload_key is not null");
     }
@@ -83,22 +104,28 @@ export class ExportedRows {
     };
     const headers = parsed(cellOf("headers")) ?? [];
     if (!Array.isArray(headers)) throw invalidRow(position, "has headers that are not a list; correct it");
+    const origin = this.#origin(cellOf, position);
     const value = cellOf("value");
+    // A record without a body deletes its key in a compacted stream.
+    if (value === "null" && fileCellOf("value_binary") === undefined) {
+      throw invalidRow(position, "has no value, and the file lacks value_binary, which may have held it; save the file with that column");
+    }
+    const blobValue = (): Uint8Array | null => (isSqlText && typeof value === "string" ? this.context.binaryText.decodeValue(value) : null);
     return {
       unit: position.unit,
       number: position.number,
-      origin: this.#origin(cellOf, position),
-      isConverted: isSqlText || this.#lacksColumns,
+      origin,
+      isConverted: isSqlText || this.#lacksColumns === true,
       key: binary("key_binary", parsed(cellOf("key_binary"))) ?? typedBytes(cellOf("key")),
       headers: headers.map(header),
-      body: binary("value_binary", parsed(cellOf("value_binary"))) ?? (isSqlText ? this.#blobValue(value) : null) ?? typedBytes(value),
+      body: binary("value_binary", parsed(cellOf("value_binary"))) ?? blobValue() ?? typedBytes(value),
       eventTimeMs: timeOf(cellOf, "event_time", position),
     };
   }
 
   #origin(cellOf: CellOf, position: RowPosition): RecordOrigin {
-    const segment = countOf(parsed(cellOf("segment")) ?? this.context.pathSegment, "segment", position);
-    const seq = countOf(parsed(cellOf("seq")), "seq", position);
+    const segment = this.#count(parsed(cellOf("segment")) ?? this.context.pathSegment, "segment", position);
+    const seq = this.#count(parsed(cellOf("seq")), "seq", position);
     const timestamp = timeOf(cellOf, "timestamp", position);
     if (segment !== undefined && seq !== undefined && timestamp !== undefined) return { segment, seq, timestampMs: timestamp };
     const missing = ORIGIN_COLUMNS.filter((column) => ({ segment, seq, timestamp })[column] === undefined);
@@ -108,31 +135,20 @@ export class ExportedRows {
   #binary(value: unknown, isSqlText: boolean, column: string, position: RowPosition): Uint8Array | null {
     if (value === null || value === undefined || value instanceof Uint8Array) return value ?? null;
     if (typeof value === "string") {
-      // The decoder of base64 skips spaces.
-      const base64 = this.#hasBlobText || (isSqlText && value.includes(" ")) ? null : decodeBase64(value);
-      if (base64 !== null) return base64;
-      const blob = isSqlText ? decodeBlobText(value) : null;
-      this.#hasBlobText = blob !== null;
-      if (blob !== null) return blob;
+      const bytes = isSqlText ? this.context.binaryText.decode(value, column) : decodeBase64(value);
+      if (bytes !== null) return bytes;
     }
     throw invalidRow(position, `has a ${column} that is not base64; correct it, or export the records again`);
   }
 
-  /** Returns null unless the cell is a binary `value` that DuckDB has written as text. */
-  #blobValue(cell: Cell): Uint8Array | null {
-    if (this.#hasTextValues || cell === "null") return null;
-    const blob = typeof cell === "string" && cell.startsWith('"') ? decodeBlobText(JSON.parse(cell)) : null;
-    this.#hasTextValues = blob === null;
-    return blob;
+  /** Returns undefined for null. */
+  #count(value: unknown, column: Column, position: RowPosition): number | undefined {
+    if (value === null) return undefined;
+    const count = Number(value);
+    if (Number.isSafeInteger(count) && count >= 0) return count;
+    const error = invalidRow(position, `has the ${column} ${JSON.stringify(value)}, which is not a whole number; correct it`);
+    throw this.#lacksColumns ? new NoExport(error.message) : error;
   }
-}
-
-/** Returns undefined for null. */
-function countOf(value: unknown, column: Column, position: RowPosition): number | undefined {
-  if (value === null) return undefined;
-  const count = Number(value);
-  if (Number.isSafeInteger(count) && count >= 0) return count;
-  throw invalidRow(position, `has the ${column} ${JSON.stringify(value)}, which is not a whole number; correct it`);
 }
 
 /** Returns undefined for null. */

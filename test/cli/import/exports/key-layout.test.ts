@@ -16,6 +16,7 @@ test.each<[string, boolean, number, ReturnType<typeof rowsOf>]>([
   ["a topic that has grown", false, 8, rowsOf(200, 50, (key, n) => ownPartition(key, n < 100 ? 3 : 8))],
   ["an elastic topic that has never split", false, 4, rowsOf(200, 10, (key) => rangeOf(key, 4))],
   ["an elastic topic with few keys that has split", false, 3, rowsOf(200, 5, (key, n) => (n < 100 ? 0 : 1 + rangeOf(key, 2)))],
+  ["an elastic topic with few keys whose first segment is gone", false, 4, rowsOf(200, 20, (key) => 1 + rangeOf(key, 2))],
   ["an elastic topic with unique keys that has split", false, 3, rowsOf(200, 200, (key, n) => (n < 100 ? 0 : 1 + rangeOf(key, 2)))],
 ])("whether rows from %s keep their partitions is %p", (_, expected, partitions, rows) => {
   const layout = new KeyLayout(partitions);
