@@ -65,3 +65,10 @@ test("create takes the settings that were read from another stream or topic", as
   const topic = await pico.topic("/topic-copy").create((await pico.topic("/topic").settings()) as object);
   expect([stream.retentionMs, topic.partitions]).toEqual([60_000, 3]);
 });
+
+test("an append that creates its stream may name the content type that the stream gets anyway", async () => {
+  const stream = pico.stream("/typed-by-append");
+  await stream.appendJson({ a: 1 }, { create: true, contentType: "application/json" } as object);
+  expect((await stream.head())?.contentType).toBe("application/json");
+  await expectError(stream.append("a", { create: true, contentType: "text/plain" } as object), "bad_request");
+});

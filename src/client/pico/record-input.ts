@@ -123,7 +123,7 @@ export function rejectRecordInOptions(options: unknown): void {
 /** Checks the options of an `append`. */
 export function checkAppendOptions(options: unknown): void {
   rejectRecordInOptions(options);
-  rejectUnknownOptions(options, APPEND_OPTIONS);
+  rejectUnknownOptions(options, appendOptionNames(options));
 }
 
 /** Checks the options of a `jsonProducer`, which has many that do not concern its records. */
@@ -134,6 +134,11 @@ export function checkJsonProducerOptions(options: unknown): void {
 /** For a call that cannot store an event time. */
 export function rejectEventTime(options: unknown, remedy: string): void {
   rejectDataInOptions(options, TIME_NAMES, remedy);
+}
+
+/** An append that creates its stream may name the content type that the stream gets anyway, as `checkCreatingAppend` ensures. */
+function appendOptionNames(options: unknown): readonly string[] {
+  return isObject(options) && options.create === true ? [...APPEND_OPTIONS, "contentType"] : APPEND_OPTIONS;
 }
 
 function rejectUnknownOptions(options: unknown, names: readonly string[]): void {
@@ -151,7 +156,7 @@ export function toProducedRecord(input: PicoRecordInput, extra: unknown): NewRec
 /** Converts the arguments of an `appendJson`. */
 export function toJsonRecords<Value>(values: Value | readonly Value[], options: JsonRecordOptions<Value>): NewRecord[] {
   rejectDataInOptions(options, ["body"], "the value is the body");
-  rejectUnknownOptions(options, [...JSON_OPTIONS, ...APPEND_OPTIONS]);
+  rejectUnknownOptions(options, [...JSON_OPTIONS, ...appendOptionNames(options)]);
   return listOfValues(values).map((value) => toJsonRecord(value as Value, options ?? {}));
 }
 
