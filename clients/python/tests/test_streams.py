@@ -43,6 +43,8 @@ def test_event_times_come_back_and_survive_another_append(stream):
     [
         (NOON.replace(tzinfo=None), ValueError, "no time zone"),
         (1_709_294_400_000, ValueError, "looks like milliseconds"),
+        (20240301, ValueError, "a date or a year"),
+        (2024.0, ValueError, "a date or a year"),
         (-1, ValueError, "before 1970"),
         ("2024-03-01T12:00:00Z", TypeError, "fromisoformat"),
         (date(2024, 3, 1), TypeError, "pass a datetime"),
@@ -52,6 +54,23 @@ def test_event_times_come_back_and_survive_another_append(stream):
 def test_an_ambiguous_event_time_is_refused(stream, event_time, error, message):
     with pytest.raises(error, match=message):
         stream.append("a", event_time=event_time)
+
+
+def test_an_event_time_in_1970_that_was_read_can_be_appended_again(stream):
+    stream.append("a", event_time=datetime(1970, 1, 2, tzinfo=timezone.utc), create=True)
+    stream.append("b", event_time=next(iter(stream.read())).event_time)
+    assert [record.event_time for record in stream.read()] == [86_400, 86_400]
+
+
+def test_append_many_stores_nothing_if_a_later_event_time_is_in_the_future(node, stream):
+    stream.create()
+    times = [time.time() + (7200 if index == 1200 else 0) for index in range(1500)]
+    with pytest.raises(ValueError, match="value 1200"):
+        stream.append_many(times, event_time=lambda value: value)
+    assert texts(stream.read()) == []
+    node.request("PATCH", f"/_streams{stream.name}", {"kafkaTimestampAheadMs": 86_400_000})
+    stream.append_many(times, event_time=lambda value: value, event_time_ahead_max=timedelta(days=1))
+    assert len(texts(stream.read())) == 1500
 
 
 def test_records_come_back_as_they_were_appended(stream):

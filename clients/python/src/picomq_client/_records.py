@@ -7,7 +7,7 @@ import json
 import re
 from typing import Any
 
-from ._durations import optional_seconds
+from ._event_time import stored_event_time
 from ._http.transport import Transport
 from ._json import Document
 from ._payload import Payload
@@ -35,7 +35,7 @@ class Record(HasBody[Body_co]):
         self.seq: int = document["seq"]
         self.segment: int | None = document.get("segment")
         self.timestamp: float = document["timestamp"] / 1000
-        self.event_time: float | None = optional_seconds(document.get("event_time"))
+        self.event_time: float | None = stored_event_time(document.get("event_time"))
         self.body: bytes | None = read_body(document)
         self.key: str | bytes | None = text_or_bytes(document, "key")
         self.headers: dict[str, str | bytes | None] = read_headers(document)
