@@ -7,6 +7,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import type { Exchange } from "../server/exchange.ts";
+import { batchWorkBytes, releasePermit, withPermit } from "../server/request-permits.ts";
 import { decodeUnchecked, isBatch } from "./sent-records.ts";
 
 /** Calls `serve`, or throws `unavailable` if the request has an event time that a live node would drop. */
@@ -23,6 +24,12 @@ export function serveUnlessTimeIsLost(
 }
 
 async function checkBatch(context: ProtocolContext, exchange: Exchange): Promise<void> {
-  const records = await decodeUnchecked(context, exchange.headers, await context.bodies.read(exchange));
-  if (records.some(hasEventTime)) context.eventTimes.requireSupport();
+  const body = await context.bodies.read(exchange);
+  try {
+    const records = await withPermit(exchange, checkBatch, batchWorkBytes(body), () => decodeUnchecked(context, exchange.headers, body));
+    if (records.some(hasEventTime)) context.eventTimes.requireSupport();
+  } finally {
+    // The records are garbage now, and the request may wait long for another node.
+    releasePermit(exchange);
+  }
 }
