@@ -7,7 +7,8 @@ import { KIB } from "../lib/units.ts";
 import { checkJsonLimits } from "./bounded-json.ts";
 import { quoteInput } from "./quote-input.ts";
 
-const BODY_BYTES_MAX = 16 * KIB;
+/** The limit of a route that declares none. */
+export const BODY_BYTES_MAX = 16 * KIB;
 
 /** Throws `bad_request`, showing `example`. The content type is ignored, so that `curl -d` works. */
 export function parseObject(body: Uint8Array, example: string, bytesMax?: number): JsonObject {

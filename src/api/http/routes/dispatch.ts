@@ -6,6 +6,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import { rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { BODY_BYTES_MAX } from "../../../wire/json-object.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
 import { type Check, type RawParameters, streamPathCheck, UNLISTED } from "../access/permissions.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
@@ -104,7 +105,7 @@ function serveMatch(
   refuseUnknownParameters(exchange, known);
   if (route.body !== undefined) return serveOnOwner();
   // The body of a DELETE is not forwarded, so the owner could not check it.
-  return protocol.context.bodies.readThen(exchange, (body) => {
+  return protocol.context.bodies.readSmallThen(exchange, BODY_BYTES_MAX, (body) => {
     refuseBody(body, known);
     return serveOnOwner();
   });

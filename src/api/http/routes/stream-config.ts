@@ -12,7 +12,7 @@ import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { actsOfChange } from "../../../services/audit/acts.ts";
 import { readColumns } from "../../../services/export/formats/column-list.ts";
 import { CHANGE_PERMISSIONS, permissionsForChange } from "../../../services/streams/settings-rights.ts";
-import { invalidMember } from "../../../wire/json-object.ts";
+import { BODY_BYTES_MAX, invalidMember } from "../../../wire/json-object.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { byName, describeDefault, describeType, isValid, type Setting, type SettingValue, storedValue } from "../../../wire/setting.ts";
@@ -239,7 +239,7 @@ async function readPatch(
   name: string,
 ): Promise<{ values: Record<string, SettingValue> } & Pick<ConfigChange, "columns" | "isBackfill">> {
   // An error in receiving the body comes before one about the headers.
-  await context.bodies.read(exchange);
+  await context.bodies.readSmallThen(exchange, BODY_BYTES_MAX, (body) => body);
   if (exchange.headers["if-match"] !== undefined || exchange.headers["if-none-match"] !== undefined) {
     throw new PicoError("bad_request", "a stream's configuration has no ETag; leave out If-Match and If-None-Match", { what: "if-match" });
   }

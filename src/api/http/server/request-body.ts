@@ -162,6 +162,13 @@ export class RequestBodies {
     return this.#read(exchange, use, extraBytes, "serve");
   }
 
+  /** Like `readThen`, for a route with a limit of its own, at which decoding stops. The caller applies it to an uncompressed body. */
+  readSmallThen<T>(exchange: Exchange, decodedBytesMax: number, use: (body: Uint8Array) => MaybePromise<T>): MaybePromise<T> {
+    const encoding = decodedBytesMax < this.bytesMax ? contentEncodingOf(exchange.headers) : null;
+    if (encoding === null) return this.readThen(exchange, use);
+    return this.#readDecoded(exchange, encoding, 0, decodedBytesMax).then((body) => this.#deliver(exchange, body, use, "serve"));
+  }
+
   #read<T>(exchange: Exchange, use: (body: Uint8Array) => MaybePromise<T>, extraBytes: number, purpose: Purpose): MaybePromise<T> {
     const bytesMax = this.bytesMax + extraBytes;
     const encoding = purpose === "serve" ? contentEncodingOf(exchange.headers) : null;
@@ -182,17 +189,18 @@ export class RequestBodies {
     return this.#readCounted(exchange, body, length, bytesMax).then((bytes) => this.#deliver(exchange, bytes, use, purpose));
   }
 
-  async #readDecoded(exchange: Exchange, encoding: ContentEncoding, extraBytes: number): Promise<Uint8Array> {
+  async #readDecoded(exchange: Exchange, encoding: ContentEncoding, extraBytes: number, routeBytesMax?: number): Promise<Uint8Array> {
     const bytes = await this.#read(exchange, (body) => body, extraBytes, "keep");
     if (bytes.length === 0) return bytes;
-    const bytesMax = this.bytesMax + extraBytes;
+    const bytesMax = routeBytesMax ?? this.bytesMax + extraBytes;
+    const remedy = routeBytesMax === undefined ? this.#tooLargeRemedy : "send less, because this route's limit is fixed";
     const headers: Record<string, string | undefined> = exchange.headers;
     const admit = (sizeBytes: number): void => {
       const chargedBytes = Math.max(sizeBytes, bytes.length);
       chargeAppend(exchange, chargedBytes - bytes.length);
       headers["content-length"] = String(chargedBytes);
       this.#memory?.noteGarbage(sizeBytes + bytes.length);
-      if (sizeBytes > bytesMax) throw tooLarge(bytesMax, sizeBytes, `that is its decoded size; ${this.#tooLargeRemedy}`);
+      if (sizeBytes > bytesMax) throw tooLarge(bytesMax, sizeBytes, `that is its decoded size; ${remedy}`);
       // The budget may not have room for both forms of the largest body. Only the one that is being decoded exceeds it.
       dropBody(exchange);
       this.#reserve(exchange, sizeBytes);

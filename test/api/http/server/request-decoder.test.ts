@@ -67,6 +67,17 @@ describe.each(["gzip", "zstd"] as const)("%s", (encoding) => {
     expect(await textsOf(name)).toEqual(["1", "2", "3", "4", "5"]);
   });
 
+  test("a JSON route stops decoding at its own limit", async () => {
+    const name = `${encoding}-settings`;
+    await createStream(cluster.first, name);
+    const sizeBytes = MIB - 1;
+    const response = await send(`${cluster.first.http.pico}/_streams/${name}`, compress("{}".padEnd(sizeBytes)), {}, "PATCH");
+    const text = await response.text();
+    expect(response.status).toBe(413);
+    expect(Number(/has (\d+) bytes/.exec(text)?.[1])).toBeLessThan(sizeBytes);
+    expect(text).not.toContain("--max-request-size");
+  });
+
   test("a body that is cut short, is not compressed, has more data or expands too far stores nothing", async () => {
     const name = `${encoding}-refused`;
     await createStream(cluster.first, name);

@@ -8,7 +8,7 @@ import type { JsonObject } from "../../../../lib/encoding/json-value.ts";
 import { unavailable } from "../../../../lib/errors.ts";
 import type { Act, ActsOf } from "../../../../services/audit/acts.ts";
 import { findJsonExcess } from "../../../../wire/bounded-json.ts";
-import { decodeBody, parseObject, parseObjectText } from "../../../../wire/json-object.ts";
+import { BODY_BYTES_MAX, decodeBody, parseObject, parseObjectText } from "../../../../wire/json-object.ts";
 import { readValue } from "../../../../wire/schemas/read-value.ts";
 import { auditRequest } from "../../access/audit.ts";
 import type { StreamProtocol } from "../../pipeline/stream-protocol.ts";
@@ -89,7 +89,7 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
   #readBody(): MaybePromise<Uint8Array> {
     const { exchange } = this;
     const responseBytes = exchange.traffic === "settle" || exchange.traffic === "append" ? 0 : DOCUMENT_BYTES;
-    return this.context.bodies.readThen(exchange, (body) =>
+    return this.context.bodies.readSmallThen(exchange, this.expected.bodyBytesMax ?? BODY_BYTES_MAX, (body) =>
       withPermit(exchange, this.expected.route, Math.max(responseBytes, jsonWorkBytes(exchange, body)), () => body),
     );
   }
