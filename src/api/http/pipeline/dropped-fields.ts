@@ -12,38 +12,44 @@ import { type Exchange, queryOf } from "../server/exchange.ts";
 interface Field {
   /** The header that sets it, or null if only a batch can. */
   readonly header: string | null;
-  /** Its name and what people call it, in lower case and without separators. */
+  /** Its unmistakable names, in lower case and without separators. */
   readonly names: readonly string[];
+  /** What else people call it. These count only after `Pico`, because the sender of a webhook may use them and cannot leave them out. */
+  readonly aliases?: readonly string[];
 }
 
 /** Durable Streams cannot set these at all. */
 const RECORD_FIELDS: readonly Field[] = [
-  { header: PICO_HEADERS.key, names: ["key", "keys", "recordkey", "messagekey", "partitionkey", "routingkey"] },
+  { header: PICO_HEADERS.key, names: ["key", "recordkey", "partitionkey"], aliases: ["keys", "messagekey", "routingkey"] },
   {
     header: PICO_HEADERS.eventTime,
-    names: ["eventtime", "eventtimems", "eventtimestamp", "timestamp", "timestampms", "time", "createtime"],
+    names: ["eventtime", "eventtimems"],
+    aliases: ["eventtimestamp", "timestamp", "timestampms", "time", "createtime"],
   },
-  { header: null, names: ["headers", "header"] },
+  { header: null, names: ["headers"], aliases: ["header"] },
 ];
 
 const FIELDS: readonly Field[] = [
   ...RECORD_FIELDS,
-  { header: PICO_HEADERS.delayMs, names: ["delayms", "delay"] },
-  { header: PICO_HEADERS.messageId, names: ["messageid", "idempotencykey"] },
+  { header: PICO_HEADERS.delayMs, names: ["delayms"], aliases: ["delay"] },
+  { header: PICO_HEADERS.messageId, names: ["messageid"], aliases: ["idempotencykey"] },
   { header: PICO_HEADERS.priority, names: ["priority"] },
   { header: PICO_HEADERS.matchSeq, names: ["matchseq", "expectedtail"] },
-  { header: PICO_HEADERS.producerId, names: ["producerid", "producer"] },
+  { header: PICO_HEADERS.producerId, names: ["producerid"], aliases: ["producer"] },
   { header: PICO_HEADERS.producerEpoch, names: ["producerepoch"] },
-  { header: PICO_HEADERS.producerSeq, names: ["producerseq", "producersequence"] },
+  { header: PICO_HEADERS.producerSeq, names: ["producerseq"], aliases: ["producersequence"] },
   { header: PICO_HEADERS.payload, names: ["payload"] },
-  { header: PICO_HEADERS.closed, names: ["closed", "close"] },
+  { header: PICO_HEADERS.closed, names: ["closed"], aliases: ["close"] },
 ];
 
 const FIELD_BY_NAME: ReadonlyMap<string, Field> = new Map(FIELDS.flatMap((field) => field.names.map((name) => [name, field] as const)));
+const FIELD_BY_ANY_NAME: ReadonlyMap<string, Field> = new Map(
+  FIELDS.flatMap((field) => [...field.names, ...(field.aliases ?? [])].map((name) => [name, field] as const)),
+);
 /** `Pico-Timestamp` belongs to responses. */
 const KNOWN_HEADERS: ReadonlySet<string> = new Set(Object.values(PICO_HEADERS).filter((name) => name !== PICO_HEADERS.timestamp));
 /** A header that is addressed to this server, or has an unmistakable name. Its group is the name without the prefix. */
-const OWN_HEADER = /^(?:(?:x[-_])?pico(?:mq)?[-_]?(.+)|(?:x[-_])?(event[-_]?time))$/;
+const OWN_HEADER = /^(?:(?:x[-_])?pico(?:mq)?[-_]?(.+)|(event[-_]?time))$/;
 const RECORD_HEADER = /^headers?[-_]/;
 
 /** Throws `bad_request`. A request that also has the right header is accepted. */
@@ -52,20 +58,24 @@ export function rejectDroppedFields(exchange: Exchange, listener: ListenerKind):
   const isDropped = (field: Field): boolean =>
     listener === "pico" ? field.header === null || headers[field.header] === undefined : RECORD_FIELDS.includes(field);
   for (const name in headers) {
-    const match = KNOWN_HEADERS.has(name) ? null : OWN_HEADER.exec(name);
-    const field = match === null || headers[name] === "" ? undefined : fieldOfHeader(match[1] ?? match[2] ?? "");
+    const field = headers[name] === "" ? undefined : fieldOfMisnamedHeader(name);
     if (field !== undefined && isDropped(field)) throw dropped(`header ${titleCase(name)}`, name, field, listener);
   }
   if (exchange.rawQuery === "") return;
   for (const name of queryOf(exchange).names()) {
-    const field = FIELD_BY_NAME.get(lettersOf(name).replace(/^pico/, ""));
+    const letters = lettersOf(name);
+    const field = letters.startsWith("pico") ? FIELD_BY_ANY_NAME.get(letters.slice("pico".length)) : FIELD_BY_NAME.get(letters);
     if (field !== undefined && isDropped(field)) throw dropped(`parameter ${quoteInput(name)}`, name, field, listener);
   }
 }
 
-function fieldOfHeader(name: string): Field | undefined {
+/** Returns the field that a header was meant to set, or undefined if its name is right or has nothing to do with this server. */
+export function fieldOfMisnamedHeader(header: string): Field | undefined {
+  const match = KNOWN_HEADERS.has(header) ? null : OWN_HEADER.exec(header);
+  if (match === null) return undefined;
+  const name = match[1] ?? match[2] ?? "";
   const letters = RECORD_HEADER.test(name) ? "header" : lettersOf(name);
-  return FIELD_BY_NAME.get(letters) ?? FIELDS.find(({ names }) => names.some((known) => isOneTypoApart(letters, known)));
+  return FIELD_BY_ANY_NAME.get(letters) ?? [...FIELD_BY_ANY_NAME].find(([known]) => isOneTypoApart(letters, known))?.[1];
 }
 
 function lettersOf(name: string): string {

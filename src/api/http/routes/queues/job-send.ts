@@ -15,6 +15,7 @@ import { Nullable } from "../../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../../wire/schemas/read-value.ts";
 import { NewHeader } from "../../../../wire/schemas/records.ts";
 import { decodeRecordMembers } from "../../codec/pico-json-batch.ts";
+import { fieldOfMisnamedHeader } from "../../pipeline/dropped-fields.ts";
 import type { HeaderRecord } from "../../server/exchange.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { routeOf } from "../framework/route.ts";
@@ -43,23 +44,28 @@ const NewJob = t.Object(
 );
 
 /** The request headers of an append, with the member that serves the same purpose here. */
-const APPEND_HEADERS = {
-  [PICO_HEADERS.delayMs]: "delayMs",
-  [PICO_HEADERS.messageId]: "id",
-  [PICO_HEADERS.priority]: "priority",
-  [PICO_HEADERS.producerId]: "id",
-  [PICO_HEADERS.key]: "key",
-};
+const APPEND_HEADERS: ReadonlyMap<string, string> = new Map([
+  [PICO_HEADERS.delayMs, "delayMs"],
+  [PICO_HEADERS.messageId, "id"],
+  [PICO_HEADERS.priority, "priority"],
+  [PICO_HEADERS.producerId, "id"],
+  [PICO_HEADERS.key, "key"],
+]);
 
 function rejectAppendHeaders(headers: HeaderRecord): void {
-  if (headers[PICO_HEADERS.eventTime]) {
-    const message = `header ${PICO_HEADERS.eventTime} does not apply to this route; append the job to the queue's source instead`;
-    throw new PicoError("bad_request", message, { what: PICO_HEADERS.eventTime });
+  for (const name in headers) {
+    const misnamed = fieldOfMisnamedHeader(name);
+    const remedy = remedyFor(misnamed === undefined ? name : misnamed.header);
+    if (remedy === null || !headers[name]) continue;
+    throw new PicoError("bad_request", `header ${name} does not apply to this route; ${remedy}`, { what: name });
   }
-  for (const [header, member] of Object.entries(APPEND_HEADERS)) {
-    if (!headers[header]) continue;
-    throw new PicoError("bad_request", `header ${header} does not apply to this route; put "${member}" in the body`, { what: header });
-  }
+}
+
+/** A null header stands for those of the record. */
+function remedyFor(header: string | null): string | null {
+  if (header === PICO_HEADERS.eventTime) return "append the job to the queue's source instead";
+  const member = header === null ? "headers" : APPEND_HEADERS.get(header);
+  return member === undefined ? null : `put "${member}" in the body`;
 }
 
 /** Returns null if the member is absent. An empty text is an error, because it is mostly an unset variable and would protect nothing. */
