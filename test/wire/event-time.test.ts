@@ -20,6 +20,9 @@ test.each([
 test.each([
   [NOON_MS / 1000, "looks like seconds"],
   [`${NOON_MS / 1000}.5`, "looks like seconds"],
+  [20240301, "a date or a year"],
+  ["20240301", "a date or a year"],
+  [2024, "a date or a year"],
   [NOON_MS * 1000, "microseconds"],
   [-1, "before 1970"],
   ["2024-03-01T12:00:00", "has no time zone"],

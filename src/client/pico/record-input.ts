@@ -62,8 +62,8 @@ export interface JsonRecordOptions<Value = unknown> {
 const RECORD_MEMBERS: readonly string[] = ["key", "headers", "body"];
 /** The names of the event time in the client and in a JSON page. */
 const EVENT_TIME_MEMBERS: readonly string[] = ["eventTimeMs", "event_time"];
-/** A record that was read also has these numbers, under their names in the client or in a JSON page. */
-const POSITION_MEMBERS: readonly string[] = ["seq", "segment", "timestampMs", "timestamp"];
+/** A record that was read also has these numbers. */
+const POSITION_MEMBERS: readonly string[] = ["seq", "segment", "timestampMs"];
 /** What programs call an event time by mistake. */
 const OTHER_TIME_NAMES: readonly string[] = ["eventTime", "event_time_ms", "timestamp", "timestampMs", "time"];
 const TIME_NAMES: readonly string[] = [...EVENT_TIME_MEMBERS, ...OTHER_TIME_NAMES];
@@ -181,8 +181,9 @@ function isEventTime(record: Readonly<Record<string, unknown>>, name: string): b
   return EVENT_TIME_MEMBERS.includes(name) && record.body !== undefined;
 }
 
-function wasRead(record: Readonly<Record<string, unknown>>): boolean {
-  return typeof record.seq === "number";
+/** Whether it has the members of a `PicoRecord`, as a copy of one does too. A program's own record may also have a `seq` and a time. */
+function wasRead({ seq, timestampMs, key, headers }: Readonly<Record<string, unknown>>): boolean {
+  return Number.isInteger(seq) && Number.isInteger(timestampMs) && key !== undefined && Array.isArray(headers);
 }
 
 function toEventTime(time: unknown, subject: string, isExact: boolean): number {
@@ -199,9 +200,7 @@ function isDispensable(record: Readonly<Record<string, unknown>>, name: string):
   if (value === undefined) return true;
   if (record.body === undefined) return false;
   if (name === "payload") return value === null || (isObject(value) && typeof value.sha256 === "string" && record.body !== null);
-  // Without a sequence number, a timestamp is more likely meant as the event time.
-  if (value !== null && OTHER_TIME_NAMES.includes(name) && !wasRead(record)) return false;
-  return value === null || (POSITION_MEMBERS.includes(name) && typeof value === "number");
+  return value === null || (POSITION_MEMBERS.includes(name) && typeof value === "number" && wasRead(record));
 }
 
 function toHeaders(headers: unknown, subject: string): RecordHeader[] {

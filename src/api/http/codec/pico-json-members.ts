@@ -5,18 +5,21 @@
 
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidBody, type PicoError } from "../../../lib/errors.ts";
+import { isTooSmallForMs } from "../../../wire/event-time.ts";
+import { isWholeNumber } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
+import { TIMESTAMP_MS_MAX } from "../../../wire/rfc3339.ts";
 import { DeadLetters, SharedReceived } from "../../../wire/schemas/queues.ts";
 import { PicoRecord } from "../../../wire/schemas/records.ts";
 
 const RECORD_DATA = ["key", "key_b64", "headers", "body", "body_b64"];
 /** A record read from a page also has `seq` and its times. */
 const RECORD_MEMBERS: ReadonlySet<string> = new Set([...RECORD_DATA, "seq", "timestamp", "event_time"]);
-/** What a read or a queue's delivery says about a record, apart from its data and its event time. */
-const READ_MEMBERS: ReadonlySet<string> = new Set(
-  [PicoRecord, SharedReceived.properties.messages.items, DeadLetters.properties.messages.items].flatMap(({ properties }) =>
-    Object.keys(properties),
-  ),
+/** What a read says about a record. */
+const READ_MEMBERS: ReadonlySet<string> = new Set(Object.keys(PicoRecord.properties));
+/** What a queue says about a job, which always includes its `ref`. */
+const JOB_MEMBERS: ReadonlySet<string> = new Set(
+  [SharedReceived.properties.messages.items, DeadLetters.properties.messages.items].flatMap(({ properties }) => Object.keys(properties)),
 );
 /** Such as `eventTime`, `timestamp_ms` and `created_at`. */
 const TIME_NAME = /time|date|^ts$|_at$/i;
@@ -41,15 +44,21 @@ export function checkRecordMembers(record: JsonObject, at: string): void {
   }
 }
 
-export function wasRead({ seq, timestamp }: JsonObject): boolean {
-  return typeof seq === "number" && typeof timestamp === "number";
+/** Whether the record's position and times are as a read gives them. Nothing else tells it from a record with its sender's own `seq`. */
+export function wasRead({ seq, timestamp, event_time: eventTime }: JsonObject): boolean {
+  const isServerTime = isWholeNumber(timestamp, 0, TIMESTAMP_MS_MAX) && !isTooSmallForMs(timestamp);
+  return isWholeNumber(seq) && isServerTime && isWholeNumber(eventTime ?? 0);
+}
+
+function describesRead(record: JsonObject, name: string): boolean {
+  return (typeof record.ref === "string" ? JOB_MEMBERS : READ_MEMBERS).has(name) && wasRead(record);
 }
 
 /** For a record of an append, which has passed `checkRecordMembers`. */
 export function rejectDroppedMembers(record: JsonObject, at: string, hasTicket: boolean): void {
   for (const name in record) {
     if (record[name] === null || RECORD_DATA.includes(name) || name === "event_time") continue;
-    if ((name === "payload" && hasTicket) || (READ_MEMBERS.has(name) && wasRead(record))) continue;
+    if ((name === "payload" && hasTicket) || describesRead(record, name)) continue;
     if (TIME_NAME.test(name)) throw unknown(at, name, 'give the record its time in "event_time"');
     throw unknown(at, name, 'a record has "key", "headers", "body" and "event_time", so put other data in its body or a header');
   }

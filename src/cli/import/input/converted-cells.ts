@@ -1,7 +1,8 @@
 /** Reads the cells of an export in the forms that other programs give them in CSV and JSON. */
-import { toEventTimeMs } from "../../../wire/event-time.ts";
+import { SECONDS_MIN, toEventTimeMs } from "../../../wire/event-time.ts";
 
 const TIME_WITHOUT_ZONE = /^\d{4}-\d\d-\d\d[ T][\d:.]+$/;
+const DIGITS = /^\d+(?:\.\d+)?$/;
 /** DuckDB writes a blob as printable ASCII. It escapes every other byte, both quotes and the backslash, and nothing else. */
 const BLOB_ESCAPE = /\\x(?:[0189A-F][0-9A-F]|22|27|5C|7F)/g;
 const NOT_IN_BLOB = /[^ -~]|["'\\]/;
@@ -9,6 +10,9 @@ const NOT_IN_BLOB = /[^ -~]|["'\\]/;
 /** Like `toEventTimeMs`, but a time without a zone is in UTC. Some programs drop the zone of an export's times. */
 export function toExportedTimeMs(value: unknown, invalid: (problem: string) => Error): number {
   if (value instanceof Date) return toEventTimeMs(value.getTime(), invalid, true);
+  const number = typeof value === "string" && DIGITS.test(value) ? Number(value) : value;
+  // A program may convert an export's times to seconds, but not to years or dates without separators.
+  if (typeof number === "number") return toEventTimeMs(number, invalid, number < SECONDS_MIN);
   return toEventTimeMs(typeof value === "string" && TIME_WITHOUT_ZONE.test(value) ? `${value}Z` : value, invalid);
 }
 

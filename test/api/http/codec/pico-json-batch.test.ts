@@ -90,10 +90,19 @@ describe("decoding JSON batches", () => {
     expect(decode({ tags: [[1], 2], records, source: "import" }).map(({ body }) => body)).toEqual([bytes("a"), null, null, null]);
   });
 
+  test("a dead letter that was read is accepted", () => {
+    const letter = { ref: "q-0-3-1", attempts: 2, error: "failed", deadAt: 1760000000999, seq: 3, timestamp: 1760000000123, body: "a" };
+    expect(decode({ records: [letter] })).toHaveLength(1);
+  });
+
   test.each([
     [{ body: "a", id: 7 }, '"id", which would be dropped; a record has'],
     [{ body: "a", seq: 3, timestamp: 1760000000123, device: "d" }, '"device"'],
     [{ body: "a", timestamp: 1760000000123 }, 'its time in "event_time"'],
+    [{ body: "a", seq: 17, timestamp: 1709294400 }, '"seq"'],
+    [{ body: "a", seq: 17, timestamp: 1709294400000.5 }, '"seq"'],
+    [{ body: "a", seq: 17, timestamp: 1709294400000, event_time: "1709294400" }, '"seq"'],
+    [{ body: "a", seq: 17, timestamp: 1709294400000, error: "too hot" }, '"error"'],
     [{ body: "a", eventTime: 1760000000123 }, 'its time in "event_time"'],
     [{ body: "a", payload: { id: 7 } }, '"payload"'],
     [{ body: "a", headers: [{ name: "n", value: "v", note: "extra" }] }, '"note"'],

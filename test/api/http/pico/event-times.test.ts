@@ -182,3 +182,33 @@ test.each(["stream", "topic"] as const)("a producer of a %s rejects only the rec
   await forecasts.close();
   expect(await timesOf(name)).toEqual([NOON_MS, NOON_MS + 1, tomorrowMs]);
 });
+
+test("the client does not take a record with its own seq for one that was read", async () => {
+  await createStream(cluster.first, "own-seq");
+  const stream = client.stream("/own-seq");
+  for (const time of [{}, { timestamp: NOON_MS }, { timestampMs: NOON_MS }, { eventTimeMs: NOON_MS / 1000 }]) {
+    await expect(stream.append({ key: "d1", seq: 17, ...time, body: "x" } as never)).rejects.toThrow("would not be stored");
+  }
+  await stream.append({ body: "a", eventTimeMs: new Date(2024) });
+  await stream.append((await stream.read()).records.map((record) => ({ ...record, body: "changed" })));
+  expect(await timesOf("own-seq")).toEqual([2024, 2024]);
+});
+
+test.each(["pico", "durableStreams"] as const)("what the sender of a webhook adds is ignored: %s", async (listener) => {
+  const name = `hooks-${listener}`;
+  const headers = { "content-type": "text/plain", "x-event-time": NOON };
+  await createStream(cluster.first, name, { "content-type": "text/plain" });
+  const send = (query: string) => fetch(`${cluster.first.http[listener]}/${name}?${query}`, { method: "POST", body: "a", headers });
+  expect((await send("timestamp=1709294400&sign=abc&time=1&create_time=1&idempotency_key=a&routing_key=a")).ok).toBe(true);
+  expect((await send("pico_timestamp=1709294400")).status).toBe(400);
+  expect(await timesOf(name)).toEqual([undefined]);
+});
+
+test("a job is refused if a misnamed header would be ignored", async () => {
+  await client.queue("misnamed").create();
+  const remedies = { "pico-timestamp": "append the job to the queue's source", "pico-delay": '"delayMs"', "pico-header-a": '"headers"' };
+  for (const [header, remedy] of Object.entries(remedies)) {
+    const response = await post("_sys/queues/misnamed/messages", '{"body":"a"}', { [header]: "1" });
+    expect([response.status, await response.json()]).toMatchObject([400, { message: expect.stringContaining(remedy) }]);
+  }
+});
