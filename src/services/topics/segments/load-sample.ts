@@ -10,6 +10,8 @@ import { sizeOf } from "./merge-runs.ts";
 /** The sample covers the current period and the one before it. */
 const PERIOD_MS = 10_000;
 const SAMPLES_PER_PERIOD = 512;
+/** A full sample raises its minimum weight by this factor, and so drops about a fifth of its records. */
+const THINNING_FACTOR = 1.25;
 /** Fewer records say too little about the load, unless they all repeat one key. */
 const SAMPLES_MIN = 32;
 /** A key with more than this share of the load is hot: a split leaves most of the load in one child. */
@@ -17,12 +19,15 @@ const HOT_KEY_SHARE = 0.5;
 /** Only this much of a hot key is kept and shown. */
 export const HOT_KEY_BYTES_MAX = 1024;
 
-/** A reservoir sample of one period's records. */
+/**
+ * A sample of one period's records by weight. A record of at least `weightMin` is always in it. A lighter one is in it with a
+ * probability in proportion to its weight, and then counts as `weightMin`.
+ */
 interface Period {
   readonly startMs: number;
   readonly hashes: number[];
   readonly weights: number[];
-  seenCount: number;
+  weightMin: number;
 }
 
 interface HashShare {
@@ -44,34 +49,56 @@ export class LoadSample {
   /** The sample has only hashes, because keys may be large. So a key is copied from the first append after its hash was found hot. */
   #watched: { readonly hash: number; key: Uint8Array | null } | null = null;
 
-  constructor(private readonly random: Pick<Random, "fraction">) {}
+  /** Where a cut lies in the gap between two hashes, as a fraction. It is drawn once, so that `cut` depends only on the sample. */
+  readonly #gapFraction: number;
+
+  constructor(private readonly random: Pick<Random, "fraction">) {
+    this.#gapFraction = 0.25 + random.fraction() / 2;
+  }
 
   /** `hashes` is as in `RoutedRecords`. Times are monotonic. */
   add(records: NewRecords, hashes: readonly number[], nowMs: number): void {
     const period = this.#currentPeriod(nowMs);
-    const recordsPerHash = records.length / hashes.length;
     for (let at = 0; at < hashes.length; at++) {
-      period.seenCount += 1;
-      const slot = period.seenCount <= SAMPLES_PER_PERIOD ? period.seenCount - 1 : Math.floor(this.random.fraction() * period.seenCount);
-      if (slot >= SAMPLES_PER_PERIOD) continue;
-      const record = records instanceof PackedRecords ? undefined : records[at];
-      period.hashes[slot] = hashes[at] ?? 0;
-      period.weights[slot] = recordsPerHash * trafficWeight(1, record === undefined ? 0 : sizeOf(record));
+      const weight = weightAt(records, hashes, at);
+      if (!this.#isSampled(weight, period)) continue;
+      period.hashes.push(hashes[at] ?? 0);
+      period.weights.push(Math.max(weight, period.weightMin));
+      while (period.hashes.length > SAMPLES_PER_PERIOD) this.#thin(period);
     }
     if (this.#watched?.key === null) this.#watched.key = copyKey(records, hashes, this.#watched.hash);
+  }
+
+  #isSampled(weight: number, { weightMin }: Period): boolean {
+    return weight >= weightMin || this.random.fraction() * weightMin < weight;
+  }
+
+  #thin(period: Period): void {
+    const { hashes, weights } = period;
+    period.weightMin *= THINNING_FACTOR;
+    let keptCount = 0;
+    for (let at = 0; at < hashes.length; at++) {
+      const weight = weights[at] ?? 0;
+      if (!this.#isSampled(weight, period)) continue;
+      hashes[keptCount] = hashes[at] ?? 0;
+      weights[keptCount] = Math.max(weight, period.weightMin);
+      keptCount += 1;
+    }
+    hashes.length = keptCount;
+    weights.length = keptCount;
   }
 
   #currentPeriod(nowMs: number): Period {
     const last = this.#periods.at(-1);
     if (last !== undefined && nowMs - last.startMs < PERIOD_MS) return last;
-    const period: Period = { startMs: nowMs, hashes: [], weights: [], seenCount: 0 };
+    const period: Period = { startMs: nowMs, hashes: [], weights: [], weightMin: 1 };
     this.#periods = last === undefined || nowMs - last.startMs >= 2 * PERIOD_MS ? [period] : [last, period];
     return period;
   }
 
   /**
    * Returns the cut that divides the load most evenly, or the middle of the range if too little is known. A cut next to a hot key
-   * leaves no other hash on that side, not even one that the sample has missed, so two splits isolate the key.
+   * leaves no other sampled hash on that side, so two splits leave the key with only the little load that the sample has missed.
    */
   cut(range: HashRange): Cut {
     const middle = midpoint(range.lo, range.hi);
@@ -84,9 +111,14 @@ export class LoadSample {
       const upper = shares[index + 1];
       below += lower.share;
       const smallerShare = Math.min(below, 1 - below);
-      if (upper !== undefined && smallerShare > best.smallerShare) best = { at: boundaryBetween(lower, upper), smallerShare };
+      if (upper !== undefined && smallerShare > best.smallerShare) best = { at: this.#boundaryBetween(lower, upper), smallerShare };
     }
     return { ...best, hotKeyShare: hot?.share ?? null };
+  }
+
+  /** Tokens that may not read see the boundaries too. So one must not equal a key's hash, or be computable from the hashes of two. */
+  #boundaryBetween(lower: HashShare, upper: HashShare): number {
+    return lower.hash + Math.ceil((upper.hash - lower.hash) * this.#gapFraction);
   }
 
   /** Returns null if no key is hot. Otherwise keeps the key in memory, until `forgetHotKey` or until it is no longer found hot. */
@@ -103,8 +135,8 @@ export class LoadSample {
   /** The estimated share of each sampled hash, by ascending hash. Empty if too little is known. */
   #sharesByHash(): HashShare[] {
     const loads = new Map<number, number>();
-    for (const { hashes, weights, seenCount } of this.#periods) {
-      for (const [at, hash] of hashes.entries()) loads.set(hash, (loads.get(hash) ?? 0) + ((weights[at] ?? 0) * seenCount) / hashes.length);
+    for (const { hashes, weights } of this.#periods) {
+      for (const [at, hash] of hashes.entries()) loads.set(hash, (loads.get(hash) ?? 0) + (weights[at] ?? 0));
     }
     const sampleCount = this.#periods.reduce((count, { hashes }) => count + hashes.length, 0);
     // A few large appends a second can overload a segment. If their key went unnoticed, the segment would be halved again and again.
@@ -119,9 +151,12 @@ function isHot({ share }: HashShare): boolean {
   return share > HOT_KEY_SHARE;
 }
 
-function boundaryBetween(lower: HashShare, upper: HashShare): number {
-  if (isHot(lower)) return lower.hash + 1;
-  return isHot(upper) ? upper.hash : midpoint(lower.hash, upper.hash + 1);
+/** The weight of the records with the hash at this index. A single hash stands for all records. */
+function weightAt(records: NewRecords, hashes: readonly number[], at: number): number {
+  if (records instanceof PackedRecords) return trafficWeight(records.length, records.sizeBytes) / hashes.length;
+  const record = records[at];
+  if (hashes.length > 1 && record !== undefined) return trafficWeight(1, sizeOf(record));
+  return records.reduce((sum, each) => sum + trafficWeight(1, sizeOf(each)), 0);
 }
 
 /** Copies, because the key is a view of the whole request. Returns null if no record has a key with this hash. */

@@ -34,10 +34,42 @@ test("a key is hot if it carries most of the load, not if it only filled the las
   ).toBeNull();
 });
 
-test("a cut next to a hot key leaves no hash on that side, and says how little it takes off", () => {
+test("a key with a few large records is hot among many small ones", () => {
+  const large = { ...record("x"), body: new Uint8Array(1500 * 1024) };
+  for (let seed = 1; seed <= 10; seed++) {
+    const sample = new LoadSample(new SeededRandom(seed));
+    for (let second = 0; second < 15; second++) {
+      add(sample, 1000, (at) => 1000 + at, second * 1000).add([large], [7], second * 1000);
+    }
+    expect(sample.cut(RANGE).hotKeyShare).toBeCloseTo(0.6, 1);
+  }
+});
+
+test("records that share one hash count with all their bytes", () => {
+  const sample = sampleOf(400, (at) => 1000 + at);
+  sample.add([record("x"), { ...record("x"), body: new Uint8Array(598 * 1024) }], [7], 0);
+  expect(sample.cut(RANGE).hotKeyShare).toBeCloseTo(0.6, 1);
+});
+
+test.each([400_000, 600_000])("a cut between a hot key and its neighbour at %d does not follow from their hashes", (neighbour) => {
+  const cuts = Array.from({ length: 20 }, (_, seed) => {
+    const sample = add(new LoadSample(new SeededRandom(seed)), 100, (at) => (at < 80 ? 500_000 : neighbour));
+    expect(sample.cut(RANGE)).toEqual(sample.cut(RANGE));
+    return sample.cut(RANGE).at;
+  });
+  expect(new Set(cuts).size).toBe(cuts.length);
+  for (const at of cuts) expect(Math.abs(at - (500_000 + neighbour) / 2)).toBeLessThanOrEqual(25_001);
+});
+
+test("a cut separates a hot key from the very next hash", () => {
+  const cutWithNeighbour = (hash: number) => sampleOf(100, (at) => (at < 80 ? 7 : hash)).cut(RANGE).at;
+  expect([cutWithNeighbour(6), cutWithNeighbour(8)]).toEqual([7, 8]);
+});
+
+test("a cut next to a hot key says how little it takes off", () => {
   const cutWithNeighbours = (from: number) => sampleOf(10_000, (at) => (at % 10 < 8 ? 500_000 : from + at)).cut(RANGE);
-  expect(cutWithNeighbours(0)).toMatchObject({ at: 500_000, smallerShare: expect.closeTo(0.2, 1) });
-  expect(cutWithNeighbours(900_000)).toMatchObject({ at: 500_001, smallerShare: expect.closeTo(0.2, 1) });
+  expect(cutWithNeighbours(0).smallerShare).toBeCloseTo(0.2, 1);
+  expect(cutWithNeighbours(900_000).smallerShare).toBeCloseTo(0.2, 1);
   expect(sampleOf(500, () => 7).cut(RANGE).smallerShare).toBe(0);
 });
 

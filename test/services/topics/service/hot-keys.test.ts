@@ -7,9 +7,8 @@ import { LoadedTopic } from "../policy/loaded-topic.ts";
 const TEST_MS = 120_000;
 const QUICK = { splitRecordsPerSec: 40, splitAfterMs: 2000, mergeAfterMs: 5000 };
 
-function segmentWidthOf(loaded: LoadedTopic, key: string): number | undefined {
-  const hash = hashKey(new TextEncoder().encode(key));
-  return loaded.active.flatMap(({ segment: { lo, hi } }) => (lo <= hash && hash < hi ? [hi - lo] : []))[0];
+function hashOf(key: string): number {
+  return hashKey(new TextEncoder().encode(key));
 }
 
 async function hotKeysOf({ first, topic }: LoadedTopic): Promise<string[]> {
@@ -23,7 +22,11 @@ test(
     using loaded = await LoadedTopic.start(1, QUICK);
     const run = (seconds: number) => loaded.run(seconds, 200, (at) => (at % 100 < 61 ? "device-7" : `device-${at}`));
     await run(30);
-    expect(segmentWidthOf(loaded, "device-7")).toBe(1);
+    const hash = hashOf("device-7");
+    const { lo = 0, hi = 0 } = loaded.active.find(({ segment }) => segment.lo <= hash && hash < segment.hi)?.segment ?? {};
+    const others = Array.from({ length: 200 }, (_, at) => at).flatMap((at) => (at % 100 < 61 ? [] : [hashOf(`device-${at}`)]));
+    expect(others.filter((other) => lo <= other && other < hi)).toEqual([]);
+    expect(Math.min(hash - lo, hi - hash)).toBeGreaterThan(1);
     const { version } = loaded.topic;
     await run(30);
     expect([loaded.topic.version, loaded.first.topics.hotKeys.count, await hotKeysOf(loaded)]).toEqual([version, 1, ["device-7"]]);
