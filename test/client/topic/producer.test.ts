@@ -123,6 +123,33 @@ describe("batches", () => {
     expect(clock.timerCount).toBe(0);
   });
 
+  test("while a busy key keeps the queue full, the other keys do not cause a request to each node for each of its batches", async () => {
+    const topic = new ScriptedTopic("partitioned", [A, B, A, B, A, B, A, B], new ManualClock());
+    const producer = topic.handle.producer({ id: "p", batchRecordsMax: 10, queueRecordsMax: 100 });
+    for (let index = 0; index < 1200; index++) void producer.write({ key: index % 2 === 0 ? "hot" : `k${index}` });
+    await topic.settle();
+    // The other keys' batches return sooner, so that theirs is not the backlog.
+    while (topic.appends.flatMap(({ keys }) => keys).length < 1000) {
+      (topic.held.find(({ keys }) => !keys.includes("hot")) ?? topic.held[0])?.accept();
+      await topic.settle();
+    }
+    expect(topic.appends.length).toBeLessThan(110);
+  });
+
+  test("while a busy key keeps the queue full, another key's record waits only briefly", async () => {
+    const clock = new ManualClock();
+    const topic = new ScriptedTopic("partitioned", [A, B], clock);
+    const producer = topic.handle.producer({ id: "p", batchRecordsMax: 10, queueRecordsMax: 50 });
+    for (let index = 0; index < 100; index++) void producer.write({ key: keyIn(index === 0 || index === 55 ? 1 : 0, 2) });
+    await topic.settle();
+    for (const append of [...topic.held]) append.accept();
+    await topic.settle();
+    expect(topic.held.map(({ origin }) => origin)).toEqual([A]);
+    await clock.advance(250);
+    await topic.settle();
+    expect(topic.held.map(({ origin }) => origin)).toEqual([A, B]);
+  });
+
   test("a burst that fits into the lanes leaves at once", async () => {
     const topic = new ScriptedTopic("partitioned", unaddressed(16), new ManualClock());
     await writeKeys(topic.handle.producer({ id: "p", batchRecordsMax: 50 }), 400);
