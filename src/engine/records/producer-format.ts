@@ -4,7 +4,7 @@
  *     versions 1 to 4:  u64 epoch, u64 last sequence, varint last used (ms since 1970), and from version 2 the routing
  *     version 5:        u8 flags: 1 = the sequence is a u64, 2 = has a routing, 4 = has positions
  *                       u64 epoch, varint or u64 last sequence, varint last used, the routing if flag 2, the positions if flag 4
- *     version 6:        also flag 8 = has the hashes of its keys (`producer-keys.ts`), which come last
+ *     version 6:        also flag 8 = has the hashes of its keys (`producer-keys.ts`), which come last, and flag 16 = is gapless
  *
  *     routing:    varint partition count, or 0;
  *                 varint count of written ranges + 1, or 0 for the whole range; each: varint lo, varint hi
@@ -23,8 +23,9 @@ const FLAG_LONG_SEQUENCE = 1;
 const FLAG_ROUTING = 2;
 const FLAG_POSITIONS = 4;
 const FLAG_KEY_HASHES = 8;
+const FLAG_GAPLESS = 16;
 const FLAGS_OF_VERSION_5 = FLAG_LONG_SEQUENCE | FLAG_ROUTING | FLAG_POSITIONS;
-const FLAGS_ALL = FLAGS_OF_VERSION_5 | FLAG_KEY_HASHES;
+const FLAGS_ALL = FLAGS_OF_VERSION_5 | FLAG_KEY_HASHES | FLAG_GAPLESS;
 
 export function hasRouting({ partitionCount, writtenRanges }: ProducerState): boolean {
   return partitionCount !== undefined || writtenRanges !== undefined;
@@ -53,7 +54,8 @@ export function decodeProducerState(reader: ByteReader, version: number, baseMs 
   const state = { producerEpoch, lastSeq, lastUsedMs };
   const routed = (flags & FLAG_ROUTING) !== 0 ? { ...state, ...decodeRouting(reader) } : state;
   const placed = (flags & FLAG_POSITIONS) !== 0 ? { ...routed, positions: decodePositions(reader, lastUsedMs) } : routed;
-  return (flags & FLAG_KEY_HASHES) !== 0 ? { ...placed, keyHashes: decodeKeyHashes(reader) } : placed;
+  const keyed = (flags & FLAG_KEY_HASHES) !== 0 ? { ...placed, keyHashes: decodeKeyHashes(reader) } : placed;
+  return (flags & FLAG_GAPLESS) !== 0 ? { ...keyed, isGapless: true } : keyed;
 }
 
 function flagsOf(producer: ProducerState): number {
@@ -61,7 +63,8 @@ function flagsOf(producer: ProducerState): number {
     (producer.lastSeq > Number.MAX_SAFE_INTEGER ? FLAG_LONG_SEQUENCE : 0) |
     (hasRouting(producer) ? FLAG_ROUTING : 0) |
     (producer.positions !== undefined ? FLAG_POSITIONS : 0) |
-    (producer.keyHashes !== undefined ? FLAG_KEY_HASHES : 0)
+    (producer.keyHashes !== undefined ? FLAG_KEY_HASHES : 0) |
+    (producer.keyHashes !== undefined && producer.isGapless === true ? FLAG_GAPLESS : 0)
   );
 }
 

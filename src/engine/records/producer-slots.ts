@@ -17,7 +17,7 @@ import type { ProducerState } from "./tail-state.ts";
 const SERVER_PRODUCER_ID = /^pico-(?:schedules|finished|queue|moves)-\d+$/;
 /** The server and the `pico` command use few ids, and may repeat a request much later, as a second import of a file does. */
 const LASTING_ID_PREFIX = "pico-";
-/** A new producer looks for one to evict among this many, oldest first, so that a large table does not slow it down. */
+/** A new producer looks for one to evict among the first this many, so that a large table does not slow it down. */
 const CANDIDATES_MAX = 2 * PRODUCER_SLOTS_MIN;
 
 export interface ProducerTable {
@@ -39,6 +39,11 @@ export function producerSlots(producerIds: Iterable<string>): number {
 /** Whether the stream may have evicted producers. An eviction can leave a few slots free, but fewer than the longest id uses. */
 export function isFull(usedSlots: number): boolean {
   return usedSlots > PRODUCER_SLOTS_MIN - PRODUCER_ID_BYTES_MAX / PRODUCER_SLOT_BYTES;
+}
+
+/** Whether a producer that appends must move to the end of the table. Otherwise busy producers could hide all idle ones from an eviction. */
+export function needsOrderOfUse(producers: ProducerTable["producers"]): boolean {
+  return producers.size > CANDIDATES_MAX;
 }
 
 /** Returns the producers to evict for this one, or null if there is no room. It evicts no more than needed, so a wrong clock costs few. */

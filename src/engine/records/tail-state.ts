@@ -19,6 +19,8 @@ export interface ProducerState {
   readonly writtenRanges?: readonly HashRange[];
   /** In an elastic segment: the hashes of all records that the producer has written in its range. Absent means any (`producer-keys.ts`). */
   readonly keyHashes?: readonly number[];
+  /** See `ProducerStamp`. Without `keyHashes`, its absence means nothing. */
+  readonly isGapless?: true;
   /** Only for a queue's sender: where the records of that append are. There are several only after topic segments have merged. */
   readonly positions?: readonly AppendPosition[];
 }
@@ -52,6 +54,8 @@ export interface ProducerStamp {
   readonly isSender?: true;
   /** Set by the owner of an elastic segment: the distinct hashes of the append's records. Absent if there are too many. */
   readonly keyHashes?: readonly number[];
+  /** Set together with `keyHashes` if the producer's sequences must have no gaps, so that it could not continue after being forgotten. */
+  readonly isGapless?: true;
   /** Set by the stream's owner if the producer is new and gets additional slots, so that it evicts no other. */
   readonly addsSlots?: true;
 }

@@ -16,7 +16,8 @@
  *               From version 7, a count of 0 marks a queue's sender, and is followed by:
  *               varint count of the records in the whole append, varint partition count or 0
  *               From version 8, a count of 16,383 marks what the owner has added to the stamp, and is followed by:
- *               u8 flags: 1 = adds slots, 2 = the hashes of its keys follow (`producer-keys.ts`), 4 = a count as above comes after those
+ *               u8 flags: 1 = adds slots, 2 = the hashes of its keys follow (`producer-keys.ts`), 4 = a count as above comes after those,
+ *               8 = the producer is gapless
  *             text Stream-Seq, if flag 4
  *             varint highest create time of the entry's records, or 0 if that is negative, if flag 64
  *             Kafka producer's stamp, if flag 128 (`kafka-producers.ts`)
@@ -60,7 +61,8 @@ const ADDITIONS_MARK = 16_383;
 const ADDITION_SLOTS = 1;
 const ADDITION_KEY_HASHES = 2;
 const ADDITION_COUNT = 4;
-const ADDITIONS_ALL = ADDITION_SLOTS | ADDITION_KEY_HASHES | ADDITION_COUNT;
+const ADDITION_GAPLESS = 8;
+const ADDITIONS_ALL = ADDITION_SLOTS | ADDITION_KEY_HASHES | ADDITION_COUNT | ADDITION_GAPLESS;
 
 const LENGTH_BYTES = 4;
 /** Length and flags. */
@@ -156,9 +158,14 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
   return batchStart;
 }
 
-function encodeAdditions(out: ByteWriter, { addsSlots, keyHashes }: ProducerStamp, hasCount: boolean): void {
+function encodeAdditions(out: ByteWriter, { addsSlots, keyHashes, isGapless }: ProducerStamp, hasCount: boolean): void {
   out.varint(ADDITIONS_MARK);
-  out.u8((addsSlots === true ? ADDITION_SLOTS : 0) | (keyHashes !== undefined ? ADDITION_KEY_HASHES : 0) | (hasCount ? ADDITION_COUNT : 0));
+  out.u8(
+    (addsSlots === true ? ADDITION_SLOTS : 0) |
+      (keyHashes !== undefined ? ADDITION_KEY_HASHES : 0) |
+      (hasCount ? ADDITION_COUNT : 0) |
+      (isGapless === true ? ADDITION_GAPLESS : 0),
+  );
   if (keyHashes !== undefined) encodeKeyHashes(out, keyHashes);
 }
 
@@ -212,6 +219,7 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
     if ((additions & ~ADDITIONS_ALL) !== 0) throw corrupt(what, start, `its producer has flags ${additions}`);
     if ((additions & ADDITION_SLOTS) !== 0) stamp = { ...stamp, addsSlots: true };
     if ((additions & ADDITION_KEY_HASHES) !== 0) stamp = { ...stamp, keyHashes: decodeKeyHashes(reader) };
+    if ((additions & ADDITION_GAPLESS) !== 0) stamp = { ...stamp, isGapless: true };
     countOrMark = (additions & ADDITION_COUNT) !== 0 ? reader.varint() : null;
   }
   const senderRecordCount = countOrMark === SENDER_MARK ? reader.varint() : undefined;

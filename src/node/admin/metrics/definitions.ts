@@ -149,7 +149,7 @@ const STREAMS: readonly MetricDefinition[] = [
   ),
   coreCounter(
     "pico_producers_forgotten_total",
-    "Idle producers that were forgotten to save memory",
+    "Idle producers that were forgotten to save memory, or at the limit of their stream",
     ({ producers }) => producers.forgottenCount,
   ),
   coreGauge("pico_expiring_streams", "Streams whose expiry deadlines this node tracks", ({ watchedCount }) => watchedCount),

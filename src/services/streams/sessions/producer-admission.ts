@@ -30,7 +30,11 @@ export function admitProducer({ metadata, producers }: AdmissionDeps, session: S
   const addsSlots = tail.needsAdditionalSlots(producer.producerId) && producers.hasRoom(session);
   const keyHashes = keyHashesOf(metadata.view, session, request);
   if (!addsSlots && keyHashes === undefined) return request;
-  return { ...request, producer: { ...producer, ...(addsSlots && { addsSlots }), ...(keyHashes && { keyHashes }) } };
+  const isGapless = keyHashes !== undefined && request.routed?.isGapless === true;
+  return {
+    ...request,
+    producer: { ...producer, ...(addsSlots && { addsSlots }), ...(keyHashes && { keyHashes }), ...(isGapless && { isGapless }) },
+  };
 }
 
 /** Every descendant inherits the ids of senders and of the server, which are few, and are looked up without a key. */

@@ -39,6 +39,8 @@ const HOUR_MS = 3600 * 1000;
 const IDLE_STEPS_MS = [PRODUCER_IDLE_MS, KAFKA_PRODUCER_IDLE_MS, 6 * HOUR_MS, HOUR_MS];
 /** A stream keeps additional slots this long for the producers that have sent one request, and `PRODUCER_IDLE_MS` for the others. */
 const ONE_OFF_IDLE_MS = 48 * HOUR_MS;
+/** A stream at its limit frees this many slots early, if one-off producers have been idle for an hour. */
+const HEADROOM_SLOTS = 10_000;
 /** While a merge runs, its producers are in the parents, in the child, and in the child's WAL entry and upload. */
 const COPIES_IN_MERGE = 3;
 /** A stream with fewer producers forgets none, so that one crowded topic does not affect the node's other streams. */
@@ -52,7 +54,7 @@ export interface ProducerStats {
   readonly count: number;
   readonly bytes: number;
   readonly bytesMax: number;
-  /** Those that were forgotten to save memory. */
+  /** Those that were forgotten early, to save memory or because their stream had reached its limit. */
   readonly forgottenCount: number;
 }
 
@@ -189,10 +191,27 @@ export class ProducerMemory {
   /** Every upload stores all producers, so a stream must not keep the ids of past writers just because there is room. */
   #freeAdditionalSlots(session: StreamSession, nowMs: number): void {
     const { tail } = session;
-    const oneOffIdleMs = isAtLimit(session) ? HOUR_MS : ONE_OFF_IDLE_MS;
     tail.forgetProducers(nowMs - PRODUCER_IDLE_MS, (producerId) => tail.hasAdditionalSlots && !isLastingId(producerId));
-    tail.forgetProducers(nowMs - oneOffIdleMs, (producerId, producer) => isAdditionalOneOff(session, producerId, producer));
+    tail.forgetProducers(nowMs - ONE_OFF_IDLE_MS, (producerId, producer) => isAdditionalOneOff(session, producerId, producer));
+    if (isAtLimit(session)) this.#freeHeadroom(session, nowMs);
     this.update(session);
+  }
+
+  #freeHeadroom(session: StreamSession, nowMs: number): void {
+    const { tail, entry } = session;
+    const oldestFirst = [...tail.producers]
+      .filter(([producerId, producer]) => nowMs - producer.lastUsedMs > HOUR_MS && isAdditionalOneOff(session, producerId, producer))
+      .sort(([, left], [, right]) => left.lastUsedMs - right.lastUsedMs);
+    let count = 0;
+    for (const [producerId] of oldestFirst) {
+      if (tail.producerSlots <= PRODUCER_SLOTS_MAX - HEADROOM_SLOTS || !tail.hasAdditionalSlots) break;
+      tail.forgetProducer(producerId);
+      count += 1;
+    }
+    if (count === 0) return;
+    this.#forgottenCount += count;
+    const problem = "forgot idle producers of a stream that has reached its limit, so their retries would be stored again";
+    this.log.warn(`${problem}; use a topic with more segments or partitions, or fewer producer ids`, { stream: entry.name, count });
   }
 
   #forgetToSaveMemory(databaseNowMs: number): void {
@@ -241,11 +260,12 @@ function isAdditionalOneOff({ tail }: StreamSession, producerId: string, { lastS
 }
 
 /** An HTTP producer can continue after being forgotten only if it writes to a topic by key, because its sequences then have gaps anyway. */
-function mayForget({ segment }: StreamEntry, producerId: string, { partitionCount = 1 }: ProducerState): boolean {
+function mayForget({ segment }: StreamEntry, producerId: string, { partitionCount = 1, keyHashes, isGapless }: ProducerState): boolean {
   if (isLastingId(producerId)) return false;
   if (partitionCount > 1) return true;
   if (segment === undefined) return false;
-  // In an elastic topic, only a Durable Streams producer has no gaps. It writes to the one segment that has the hash of its id.
+  if (keyHashes !== undefined) return isGapless !== true;
+  // Nothing is recorded, so it may be a Durable Streams producer. That writes to the one segment that has the hash of its id.
   const hash = hashKey(utf8Encoder.encode(producerId));
   return hash < segment.lo || hash >= segment.hi;
 }

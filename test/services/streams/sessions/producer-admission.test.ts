@@ -15,6 +15,7 @@ import { emptyTailState } from "../../../../src/engine/records/tail-state-format
 import { admitProducer } from "../../../../src/services/streams/sessions/producer-admission.ts";
 import { ProducerMemory, tooManyProducers } from "../../../../src/services/streams/sessions/producer-memory.ts";
 import { settled } from "../../../support/manual-clock.ts";
+import { noted } from "../../../support/noted-log.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { record } from "../../../support/test-node.ts";
 import { create, entryOf, NodeGroup } from "../../ownership/node-group.ts";
@@ -138,4 +139,39 @@ test("no Kafka producer that may still retry makes way for a new one, which wait
   await expect(settled(send(next, kafka(1e6)))).rejects.toMatchObject(refusal);
   spyOn(next.metadata, "databaseNowMs").mockReturnValue(next.metadata.databaseNowMs() + PRODUCER_RETRY_MS);
   expect(await settled(send(next, kafka(1e6)))).toBe("appended");
+});
+
+test("a stream at its limit forgets only its oldest one-off ids early, and says so", () => {
+  const count = PRODUCER_SLOTS_MAX / SLOTS_PER_ID;
+  const stateOf = (id) => ({ producerEpoch: 0n, lastSeq: 0n, lastUsedMs: count - id });
+  const producers = new Map(Array.from({ length: count }, (_, id) => [longId(id), stateOf(id)]));
+  const tail = new TailFold({ ...emptyTailState(), producers });
+  const { log, lines } = noted();
+  let monotonicMs = 0;
+  const memory = new ProducerMemory({ monotonicMs: () => monotonicMs }, log, Number.POSITIVE_INFINITY);
+  memory.update({ entry: { name: "/a" }, tail });
+  for (const nowMs of [HOUR_MS, 2 * HOUR_MS, 3 * HOUR_MS]) {
+    monotonicMs += PRODUCER_RETRY_MS;
+    memory.forgetIdleProducers(nowMs);
+  }
+  expect(memory.stats).toMatchObject({ count: count - FITTING, forgottenCount: FITTING });
+  expect([...tail.producers.keys()].at(-1)).toBe(longId(count - FITTING - 1));
+  expect(lines).toMatchObject([{ text: expect.stringContaining("warn: forgot idle"), fields: { stream: "/a", count: FITTING } }]);
+});
+
+test("a new producer replaces an idle one however many earlier ones are busy, and a replay chooses the same", () => {
+  const busyCount = 2 * PRODUCER_SLOTS_MIN;
+  const state = { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 0 };
+  const producers = new Map(Array.from({ length: busyCount + 2 }, (_, id) => [`${id}`, state]));
+  const append = (tail, id) => {
+    const position = { changeNumber: tail.changeNumber + 1, baseOffset: 0, nextOffset: 0, timestampMs: HOUR_MS };
+    tail.apply({ ...position, producer: { producerId: `${id}`, producerEpoch: 0n, seq: 1n }, streamSeq: null, closes: false });
+  };
+  const owner = new TailFold({ ...emptyTailState(), producers });
+  for (let id = 0; id < busyCount; id++) append(owner, id);
+  for (const tail of [owner, new TailFold(owner.state())]) {
+    expect(tail.hasProducerCapacity("new", HOUR_MS)).toBe(true);
+    append(tail, "new");
+    expect([...producers.keys()].filter((id) => !tail.producers.has(id))).toEqual([`${busyCount}`]);
+  }
 });
