@@ -1,14 +1,23 @@
 /** A fleet of devices, each a producer with its own id. The ids are long, so that few of them exceed the slots that every stream has. */
-import { expect, test } from "bun:test";
-import { PRODUCER_ID_BYTES_MAX, PRODUCER_KEYS_MAX, PRODUCER_SLOT_BYTES, PRODUCER_SLOTS_MIN } from "../../../src/domain/limits.ts";
+import { expect, spyOn, test } from "bun:test";
+import {
+  PRODUCER_ID_BYTES_MAX,
+  PRODUCER_KEYS_MAX,
+  PRODUCER_RETRY_MS,
+  PRODUCER_SLOT_BYTES,
+  PRODUCER_SLOTS_MIN,
+} from "../../../src/domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
-import { PRODUCER_MEMORY_BYTES } from "../../../src/engine/records/tail-fold.ts";
+import { PRODUCER_MEMORY_BYTES, TailFold } from "../../../src/engine/records/tail-fold.ts";
+import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { randomBelow } from "../../../src/lib/random.ts";
 import { streamsOf } from "../../../src/services/cluster/units.ts";
+import { ProducerMemory } from "../../../src/services/streams/sessions/producer-memory.ts";
 import { codeOf } from "../../support/code-of.ts";
-import { settled } from "../../support/manual-clock.ts";
+import { quiet, settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
-import { bodies, NodeGroup } from "../ownership/node-group.ts";
+import { silentLog } from "../../support/silent-log.ts";
+import { bodies, NodeGroup, propose } from "../ownership/node-group.ts";
 
 const TOPIC = "/telemetry";
 const SLOTS_PER_ID = PRODUCER_ID_BYTES_MAX / PRODUCER_SLOT_BYTES;
@@ -38,7 +47,7 @@ async function startTopic(nodes, shape, settings = {}) {
       });
       const producer = { producerId: report.id, producerEpoch: 0n, seq: BigInt(report.seq) };
       const request = { name: TOPIC, records, producer, partitionCount: null, mimeType: null, listener: "pico", mayRedirect: false };
-      return topic.node.topics.append(request);
+      return topic.node.topics.append({ ...request, isGapless: report.isGapless });
     },
     sendAll: (reports) => settled(Promise.all(reports.map(topic.send))),
     /** Kills the node. Another one takes its WAL over, or the same one replays it. */
@@ -112,6 +121,73 @@ test("a merge is refused if the node has no room for the copies that it makes", 
   await topic.sendAll(devices(0, DEVICE_COUNT).map((device) => reportOf(device, 0)));
   await topic.reshape(topic.active()[0]);
   await expect(topic.reshape(...topic.active())).rejects.toThrow("together they have more than");
+});
+
+test("a merge that would be refused does not move a segment, and one that fits does", async () => {
+  using nodes = new NodeGroup();
+  const budgets = { ...AMPLE_BUDGETS, producersBytesMax: 2 * DEVICE_COUNT * SLOTS_PER_ID * PRODUCER_MEMORY_BYTES };
+  const topic = await startTopic(nodes, { minSegments: 1, maxSegments: 8 }, { budgets });
+  await topic.sendAll(devices(0, DEVICE_COUNT).map((device) => reportOf(device, 0)));
+  await topic.reshape(topic.active()[0]);
+  await nodes.startReachable(2, { budgets });
+  const { metadata } = topic.node;
+  const ownerIds = () => topic.active().map((entry) => metadata.view.ownerOf(entry)?.owner.name.nodeId);
+  const { streamId } = topic.active()[1];
+  await propose(topic.node, { type: "start_transfer", streamId, toNodeId: 2, deadlineMs: Math.ceil(metadata.databaseNowMs()) + 30_000 });
+  await nodes.until("the move", () => ownerIds()[1] === 2);
+  const merge = async () => {
+    let result = null;
+    const segmentIds = topic.active().map(({ segment }) => segment.segmentId);
+    void topic.node.topics.reshape(TOPIC, segmentIds).then(
+      () => (result = "merged"),
+      (error) => (result = error.message),
+    );
+    await nodes.until("the decision", () => result !== null);
+    return result;
+  };
+  expect(await merge()).toContain("together they have more than");
+  expect(ownerIds()).toEqual([1, 2]);
+  Object.defineProperty(topic.node.streams.segments.deps.producers, "mergedSlotsMax", { value: DEVICE_COUNT * SLOTS_PER_ID });
+  expect(await merge()).toBe("merged");
+  expect(ownerIds()).toEqual([1]);
+});
+
+test("reshapes that start together wait for an upload once they have passed on many producers", async () => {
+  using nodes = new NodeGroup();
+  const topic = await startTopic(nodes, { minSegments: 4, maxSegments: 8 });
+  const keys = devices(0, 64).map(String);
+  await topic.sendAll(devices(0, 400).map((device) => reportOf(device, 0, keys)));
+  const { promise, resolve } = Promise.withResolvers();
+  const upload = spyOn(topic.node.engine, "uploadNow").mockReturnValue(promise);
+  const splits = topic.active().map(({ segment }) => topic.node.topics.reshape(TOPIC, [segment.segmentId]));
+  await nodes.until("two splits", () => topic.active().length >= 6);
+  await quiet();
+  expect(topic.active()).toHaveLength(6);
+  resolve();
+  await settled(Promise.all(splits));
+  expect(upload).toHaveBeenCalledTimes(1);
+});
+
+test("a node over its budget forgets idle devices whose id is their key, but no Durable Streams producer", async () => {
+  using nodes = new NodeGroup();
+  const topic = await startTopic(nodes, { minSegments: 1, maxSegments: 8 });
+  await topic.sendAll(devices(0, 20).map((device) => ({ ...reportOf(device, 0, [longId(device)]), isGapless: device < 5 })));
+  await topic.crash(1);
+  await topic.reshape(topic.active()[0]);
+  await topic.reshape(...topic.active());
+  await topic.crash(2);
+  await topic.producerCounts();
+  const [entry] = topic.active();
+  const tail = new TailFold({ ...emptyTailState(), producers: topic.node.streams.inspect(entry.streamId).producers });
+  let monotonicMs = 0;
+  const memory = new ProducerMemory({ monotonicMs: () => monotonicMs }, silentLog, 0);
+  memory.update({ entry, tail });
+  monotonicMs += PRODUCER_RETRY_MS;
+  memory.forgetIdleProducers(topic.node.metadata.databaseNowMs() + 50 * 60_000);
+  expect(tail.producers.size).toBe(20);
+  monotonicMs += PRODUCER_RETRY_MS;
+  memory.forgetIdleProducers(topic.node.metadata.databaseNowMs() + 61 * 60_000);
+  expect([...tail.producers.keys()].sort()).toEqual(devices(0, 5).map(longId));
 });
 
 test("a partition takes a fleet too", async () => {

@@ -29,6 +29,7 @@ import type { SessionTable } from "../sessions/session-table.ts";
 import type { AppendRequest } from "../stream-service.ts";
 import { writeFirstEntry } from "./first-entry.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
+import { ReshapePacing } from "./reshape-pacing.ts";
 import type { SessionChanges } from "./session-changes.ts";
 
 export interface SegmentChangesDeps {
@@ -51,21 +52,23 @@ interface Parent {
 const CLOSE: Omit<AppendRequest, "name"> = { records: [], close: true, producer: null, matchTail: null, streamSeq: null, mimeType: null };
 
 export class SegmentChanges {
-  /** The producers that children have inherited since a reshape last waited for an upload. */
-  #inheritedCount = 0;
+  readonly #pacing = new ReshapePacing(() => this.deps.engine.uploadNow());
 
   constructor(private readonly deps: SegmentChangesDeps) {}
+
+  /** The slots that the producers of a merged segment may use on this node. */
+  get mergedSlotsMax(): number {
+    return supports(this.deps.metadata.view, "manyProducers") ? this.deps.producers.mergedSlotsMax : PRODUCER_SLOTS_MIN;
+  }
 
   /** Replaces the parents with new segments. Throws `capacity_exceeded` if they would have too many producers. */
   async reshape(entries: readonly SegmentEntry[], ranges: readonly HashRange[], reason: string): Promise<Outcome> {
     const { clock, metadata, engine, table, ids, changes, use } = this.deps;
-    // The log cache keeps the children's first states until the next upload, even if they are sealed in turn.
-    if (this.#inheritedCount > 2 * PRODUCER_SLOTS_MIN) {
-      this.#inheritedCount = 0;
-      await engine.uploadNow();
-    }
+    while (this.#pacing.needsUpload) await this.#pacing.upload();
     await ids.whenStocked(clock);
     const parents = await Promise.all(entries.map((entry) => use(entry.name, (session): Parent => ({ entry, session }))));
+    // Another reshape may have written in the meantime.
+    if (this.#pacing.needsUpload) return this.reshape(entries, ranges, reason);
     const name = entries.map((entry) => entry.name).join(" and ");
     const isReady = ({ entry, session }: Parent) => session.frozen === null && table.byId(entry.streamId) === session;
     if (!parents.every(isReady)) throw unavailable(`another change of ${name} is in progress`);
@@ -79,10 +82,10 @@ export class SegmentChanges {
       return { segmentId: segment.segmentId, lo: segment.lo, hi: segment.hi, producers, displacedSenders };
     });
     const nowMs = metadata.databaseNowMs();
-    const slotsMax = supports(metadata.view, "manyProducers") ? this.deps.producers.mergedSlotsMax : PRODUCER_SLOTS_MIN;
+    const slotsMax = this.mergedSlotsMax;
     const children = ranges.map(({ lo, hi }) => {
       const producers = inheritProducers(inheritance, { lo, hi }, nowMs, slotsMax);
-      if (producers === null) throw tooManyProducers(slotsMax);
+      if (producers === null) throw tooManyToMerge(slotsMax);
       const displaced = inheritDisplacedSenders(inheritance, { lo, hi }, nowMs, producers);
       return { streamId: ids.take(), lo, hi, tail: withDisplacedSenders({ ...emptyTailState(), lastTimestampMs, producers }, displaced) };
     });
@@ -103,12 +106,12 @@ export class SegmentChanges {
     const written = Promise.all(
       children.map(({ streamId, tail }) => writeFirstEntry(engine, { streamId, tail, records: [], isClosed: false })),
     );
+    this.#pacing.count(tails, written);
     const sent = changes.changeWhenSettled(sessions, command, written);
     const decided = sent.then((proposal) => proposal.outcome);
     for (const { streamId } of children) engine.holdUpload(streamId, decided);
     const outcome = await awaitOutcome(clock, await sent, name);
     for (const session of sessions) if (table.byId(session.streamId) === session) this.deps.producers.update(session);
-    for (const { producers } of tails) this.#inheritedCount += producers.size;
     return outcome;
   }
 
@@ -150,6 +153,6 @@ export class SegmentChanges {
   }
 }
 
-function tooManyProducers(limit: number): PicoError {
+export function tooManyToMerge(limit: number): PicoError {
   return new PicoError("capacity_exceeded", `together they have more than ${limit} producers`, { limit });
 }

@@ -193,6 +193,15 @@ function coalesce(ascending: readonly HashRange[]): HashRange[] {
   return joined;
 }
 
+/** The slots that a segment's producers need in a merge, if its partner has none of them. */
+export function slotsInMerge(producers: ReadonlyMap<string, ProducerState>, nowMs: number): number {
+  let slots = 0;
+  for (const [producerId, { lastUsedMs, writtenRanges = [] }] of producers) {
+    if (nowMs - lastUsedMs < PRODUCER_IDLE_MS) slots += producerSlots([producerId]) + Math.max(0, writtenRanges.length - 1);
+  }
+  return slots;
+}
+
 /** Each range after a producer's first takes a slot of its own. */
 function slotsOf(producers: ReadonlyMap<string, ProducerState>): number {
   let slots = producerSlots(producers.keys());

@@ -18,9 +18,11 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { pendingRequestOf, type ReshapeRequest, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { isSegment } from "../../../metadata/tables/topic-table.ts";
+import { listenerOf } from "../../ownership/owner-listener.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
-import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
+import { type SegmentChanges, tooManyToMerge } from "../../streams/service/segment-changes.ts";
 import { relievesSegment } from "../policy/overload.ts";
+import type { Dispatcher } from "../segments/dispatcher.ts";
 import type { Cut } from "../segments/load-sample.ts";
 import type { HotKeyWatch } from "./hot-keys.ts";
 
@@ -44,6 +46,7 @@ export interface SegmentWorkerDeps {
   readonly metadata: Metadata;
   readonly liveness: Pick<OwnerLiveness, "takesStreams">;
   readonly changes: SegmentChanges;
+  readonly dispatcher: Pick<Dispatcher, "send">;
   readonly cut: (entry: SegmentEntry) => Cut;
   readonly hotKeys: Pick<HotKeyWatch, "refresh" | "heatOf">;
   /** Resolves once the mirror has the command log up to this index. Undefined if there is no mirror. */
@@ -180,7 +183,7 @@ export class SegmentWorker {
     if (parents.some((parent) => isTransferPending(metadata.view, parent, nowMs))) return;
     const [, partner] = parents;
     if (partner === undefined) return this.#split(entry, request);
-    if (metadata.view.ownerOf(partner) !== null && !this.#isOwn(partner)) return this.#fetch(partner);
+    if (metadata.view.ownerOf(partner) !== null && !this.#isOwn(partner)) return this.#fetchIfMergeFits(partner, request);
     return this.#replace(parents, [entry.segment.lo, partner.segment.hi], request);
   }
 
@@ -212,6 +215,20 @@ export class SegmentWorker {
     this.#preventedSplits.delete(streamId);
     const deadlineMs = Math.ceil(metadata.databaseNowMs() + RESHAPE_TIMEOUT_MS);
     await metadata.propose({ type: "request_reshape", streamIds: [streamId], reason, isManual: false, deadlineMs }).outcome;
+  }
+
+  /** A producer that both segments have counts twice here. A segment whose owner does not say counts as empty, until the merge checks it. */
+  async #fetchIfMergeFits(partner: SegmentEntry, request: ReshapeRequest): Promise<void> {
+    const { metadata, dispatcher, changes } = this.deps;
+    const { view } = metadata;
+    const parts = request.streamIds.map((streamId) => ({ streamId }));
+    const question = { parts, sinceMs: null, countsProducersAtMs: metadata.databaseNowMs() };
+    const results = await dispatcher.send("locate", question, listenerOf(view, partner.streamId));
+    const segment = view.streamById(partner.streamId)?.segment;
+    if (segment === undefined || pendingRequestOf(segment, metadata.databaseNowMs())?.deadlineMs !== request.deadlineMs) return;
+    const slots = results.reduce((sum, result) => sum + (result.kind === "done" ? (result.value.producerSlots ?? 0) : 0), 0);
+    if (slots > changes.mergedSlotsMax) return this.#skip(request, tooManyToMerge(changes.mergedSlotsMax).message);
+    return this.#fetch(partner);
   }
 
   async #fetch({ streamId }: SegmentEntry): Promise<void> {

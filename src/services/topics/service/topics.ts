@@ -105,7 +105,7 @@ export class Topics implements TopicService {
     const reader = new TopicReader({ ...deps, dispatcher, permits });
     const waits = new TopicWaits({ ...deps, view, watch, dispatcher });
     const cut = ({ streamId, segment }: SegmentEntry) => local.sampleOf(streamId).cut(segment);
-    this.worker = new SegmentWorker({ ...deps, changes: streams.segments, hotKeys: this.hotKeys, cut });
+    this.worker = new SegmentWorker({ ...deps, changes: streams.segments, hotKeys: this.hotKeys, cut, dispatcher });
     this.drain = () => appender.drain();
     this.create = (request) => lifecycle.create(request);
     this.configure = (name, change) => lifecycle.configure(name, change);

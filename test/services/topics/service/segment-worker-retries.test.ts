@@ -34,6 +34,7 @@ async function startWorker(remove: () => Promise<void>) {
     metadata,
     liveness,
     changes: changes as SegmentChanges,
+    dispatcher: { send: async () => [] },
     cut,
     hotKeys,
     onFatal: () => {},
