@@ -6,6 +6,7 @@
  * - Units wait at the tail with long polls only if there is a permit for each. Otherwise an idle unit would block a busy one.
  * - For the same reason, there are no long polls while the token is short of connections.
  * - Units without long polls share one request that says which of them to read (`idle-units.ts`).
+ * - A busy member pauses briefly between a unit's reads at the tail (`poll-pace.ts`).
  */
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
@@ -20,6 +21,7 @@ import type { HeldUnit } from "./held-unit.ts";
 import { IdleUnits } from "./idle-units.ts";
 import { LongPolls } from "./long-polls.ts";
 import type { ConsumerSettings } from "./options.ts";
+import { PollPace } from "./poll-pace.ts";
 import type { UnitLocation } from "./unit-name.ts";
 
 /** The longest delay after a read that found nothing. A long poll that took this long needs no further delay. */
@@ -73,6 +75,7 @@ export class Fetcher<Item> {
   readonly #longPolls: LongPolls;
   readonly #connections: ConnectionShare;
   readonly #idleUnits: IdleUnits;
+  readonly #pace = new PollPace();
 
   constructor(deps: FetcherDeps<Item>, settings: ConsumerSettings) {
     this.#deps = deps;
@@ -158,6 +161,7 @@ export class Fetcher<Item> {
         const page = await this.#readInTurn(cursor);
         if (page === null) continue;
         if (page.isEnd || (page.isUpToDate && this.#settings.live === "off")) return;
+        this.#pace.noteRecords(page.records.length, clock.monotonicMs());
         budget.reset();
         missingReads = 0;
         idleReads = page.records.length === 0 && page.skipped === undefined ? idleReads + 1 : 0;
@@ -173,6 +177,9 @@ export class Fetcher<Item> {
       const isLongPollOver = cursor.isAtTail && this.#canLongPoll() && clock.monotonicMs() - startedMs >= POLL_MS_MAX;
       if (isLongPollOver) idleReads = 0;
       if (idleReads > 1) await pause(clock, backoffMs(random, idleReads - 1, CLIENT_RETRY_MS_MIN, POLL_MS_MAX), signal);
+      const nowMs = clock.monotonicMs();
+      const paceMs = startedMs + this.#pace.intervalMs(this.#reading.size, nowMs) - nowMs;
+      if (cursor.isAtTail && paceMs > 0) await pause(clock, paceMs, signal);
       if (cursor.isAtTail && !this.#canLongPoll()) await this.#waitWithOthers(cursor);
     }
   }
