@@ -10,7 +10,8 @@ import { supports } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { AppendRequest } from "../stream-service.ts";
-import { describeFullStream, type ProducerMemory } from "./producer-memory.ts";
+import { describeFullStream } from "./full-stream.ts";
+import type { ProducerMemory } from "./producer-memory.ts";
 import type { StreamSession } from "./session.ts";
 
 export interface AdmissionDeps {

@@ -14,10 +14,8 @@
 import { hashKey } from "../../../domain/key-hash.ts";
 import {
   KAFKA_PRODUCER_IDLE_MS,
-  PRODUCER_ID_BYTES_MAX,
   PRODUCER_IDLE_MS,
   PRODUCER_RETRY_MS,
-  PRODUCER_SLOT_BYTES,
   PRODUCER_SLOTS_MAX,
   PRODUCER_SLOTS_MIN,
 } from "../../../domain/limits.ts";
@@ -32,6 +30,7 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { PARENT_HEADER } from "../../../wire/jobs.ts";
 import type { AppendRequest } from "../stream-service.ts";
+import { isAtLimit } from "./full-stream.ts";
 import type { StreamSession } from "./session.ts";
 
 const HOUR_MS = 3600 * 1000;
@@ -60,25 +59,6 @@ export interface ProducerStats {
 
 export function hasManyProducers({ tail }: StreamSession): boolean {
   return tail.producerSlots >= MANY_PRODUCERS;
-}
-
-/** The error for a new producer that gets no additional slots, and can evict no other. */
-export function tooManyProducers(session: StreamSession): PicoError {
-  return new PicoError("capacity_exceeded", describeFullStream(session), { limit: session.tail.producerSlots });
-}
-
-export function describeFullStream(session: StreamSession): string {
-  const count = `${session.tail.producerSlots} producers (a long id counts once per ${PRODUCER_SLOT_BYTES} bytes)`;
-  const problem = isAtLimit(session)
-    ? `the stream has reached its limit with ${count}: use a topic with more segments or partitions`
-    : `the stream has ${count}, and its node has no room for more: give the node more memory, finish any upgrade`;
-  const keys = session.entry.segment === undefined ? "" : " give each producer's records one key,";
-  return `${problem},${keys} or use fewer producer ids. One can be replaced once it has been idle for ${PRODUCER_RETRY_MS / 60_000} minutes`;
-}
-
-/** Whether the longest id would not fit. */
-function isAtLimit({ tail }: StreamSession): boolean {
-  return tail.producerSlots + PRODUCER_ID_BYTES_MAX / PRODUCER_SLOT_BYTES > PRODUCER_SLOTS_MAX;
 }
 
 export class ProducerMemory {
@@ -141,7 +121,7 @@ export class ProducerMemory {
   /** Whether the stream may get additional slots for one more producer. */
   hasRoom(session: StreamSession): boolean {
     this.update(session);
-    return !this.isOverBudget && !isAtLimit(session);
+    return !this.isOverBudget && !isAtLimit(session.tail);
   }
 
   /**
@@ -193,7 +173,7 @@ export class ProducerMemory {
     const { tail } = session;
     tail.forgetProducers(nowMs - PRODUCER_IDLE_MS, (producerId) => tail.hasAdditionalSlots && !isLastingId(producerId));
     tail.forgetProducers(nowMs - ONE_OFF_IDLE_MS, (producerId, producer) => isAdditionalOneOff(session, producerId, producer));
-    if (isAtLimit(session)) this.#freeHeadroom(session, nowMs);
+    if (isAtLimit(session.tail)) this.#freeHeadroom(session, nowMs);
     this.update(session);
   }
 

@@ -12,8 +12,9 @@ import {
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { PRODUCER_MEMORY_BYTES, TailFold } from "../../../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../../../src/engine/records/tail-state-format.ts";
+import { tooManyProducers } from "../../../../src/services/streams/sessions/full-stream.ts";
 import { admitProducer } from "../../../../src/services/streams/sessions/producer-admission.ts";
-import { ProducerMemory, tooManyProducers } from "../../../../src/services/streams/sessions/producer-memory.ts";
+import { ProducerMemory } from "../../../../src/services/streams/sessions/producer-memory.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { noted } from "../../../support/noted-log.ts";
 import { silentLog } from "../../../support/silent-log.ts";
