@@ -12,12 +12,13 @@ test(
   async () => {
     using loaded = await LoadedTopic.start(3, { splitRecordsPerSec: 100, mergeAfterMs: 5000 });
     await loaded.run(20, 0);
-    await loaded.run(60, 760);
+    // A quarter of this is well above the threshold, and an eighth well below it. A segment at the threshold may split at any time.
+    await loaded.run(60, 600);
     expect(loaded.active.length).toBeGreaterThanOrEqual(8);
     expect(Math.max(...loaded.shares)).toBeLessThan(1.3);
-    await loaded.run(30, 760);
+    await loaded.run(30, 600);
     const { moves, topic } = loaded;
-    await loaded.run(40, 760);
+    await loaded.run(40, 600);
     expect([loaded.moves.traffic, loaded.topic.version]).toEqual([moves.traffic, topic.version]);
     await loaded.run(60, 0);
     expect(loaded.active).toHaveLength(1);
