@@ -4,7 +4,7 @@
  *
  * It applies the rule of `step-failures.ts`, with one addition. A record's marks count all earlier records, so those of the steps that a
  * deployment has added above a call also cover that call's outcome. Only a worker can tell them apart, because they return before it makes
- * the call. It then stores a *round*, such as `bill (redriven 1)`, and from then on only the records after that round count.
+ * the call. It then stores another round of the call, such as `bill (redriven 1)`, and from then on only the records after that count.
  */
 import { recordsUsedBy } from "./step-failures.ts";
 

@@ -1,7 +1,7 @@
 /**
  * Redrives a dead job together with its dead descendants, or the dead descendants of all dead letters of a queue.
  *
- * It runs on the node that got the request, and makes the calls that a client could make, with the caller's token. It works in *parts*. Each
+ * It runs on the node that got the request, and makes the calls that a client could make, with the caller's token. It works in parts. Each
  * retries the jobs that the previous part has found, and then finds the next ones (`family-walk.ts`). The cursor between two parts has those
  * jobs with their retry tags. So any node can go on, and a part that is repeated redrives no job twice, even one that has died again.
  *

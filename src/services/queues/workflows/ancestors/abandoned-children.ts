@@ -1,7 +1,7 @@
 /**
- * Finds the dead children that a bulk redrive must skip. A child is *abandoned* if its parent or an earlier ancestor has ended, or has gone on
- * without it (`../children/failed-calls.ts`). Say a payment has died, and its parent has released the stock. A redrive would charge the card,
- * and the order would stay unpaid.
+ * Finds the dead children that a bulk redrive must skip. Their parent or an earlier ancestor has abandoned them: it has ended, or has gone
+ * on without them (`../children/failed-calls.ts`). Say a payment has died, and its parent has released the stock. A redrive would charge the
+ * card, and the order would stay unpaid.
  *
  * The children's queue asks the parents' queue, which reads the parents' steps, and asks in turn about their own parents.
  */
