@@ -5,7 +5,7 @@
 
 import { type FileSlices, type Sequence, sliceExports } from "./export-slices.ts";
 import { type ExportedSource, type SurveyDeps, type SurveyedFile, surveyFiles } from "./export-survey.ts";
-import { KeyLayout } from "./exports/key-layout.ts";
+import { KeyLayout, type Placement } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
 import { ReusedPositions } from "./exports/positions.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
@@ -21,6 +21,8 @@ export interface ExportOrderOptions {
   readonly isFileOrder: boolean;
   /** Whether the rows get other keys than they had. */
   readonly hasNewKeys: boolean;
+  /** Null unless the user has chosen it. */
+  readonly placement: Placement | null;
 }
 
 export interface OrderedSources {
@@ -34,13 +36,13 @@ export interface OrderedSources {
 export interface Partitioning {
   /** The paths of the sources for which the target has those partitions. */
   readonly possiblePaths: ReadonlySet<string>;
-  /** Whether the rows belong there. */
-  readonly isRight: boolean;
+  /** Where the rows belong, or null if that is unknown. */
+  readonly placement: Placement | null;
   /** Whether any key would get another partition from its hash. */
   readonly differsFromKeys: boolean;
 }
 
-const BY_KEY: Partitioning = { possiblePaths: new Set(), isRight: false, differsFromKeys: false };
+const BY_KEY: Partitioning = { possiblePaths: new Set(), placement: "key", differsFromKeys: false };
 
 /** The exported files together take the place of the first one. Throws `settings` and `InvalidFile`. */
 export async function inExportOrder(deps: ExportOrderDeps, given: readonly Source[], options: ExportOrderOptions): Promise<OrderedSources> {
@@ -96,16 +98,31 @@ function findPartitioning(
   options: ExportOrderOptions,
 ): Partitioning {
   const { partitions, hasNewKeys } = options;
-  if (hasNewKeys || partitions === null || partitions === 1 || layout.highestSegment >= partitions) return BY_KEY;
   const lacking = files.find(({ missing }) => missing.has("segment"));
+  if (options.placement === "original") checkOriginalPlacement(lacking, layout, partitions);
+  if (hasNewKeys || partitions === null || partitions === 1 || layout.highestSegment >= partitions) return BY_KEY;
   if (lacking !== undefined) {
     note(`${lacking.source.name}: lacks the column segment, so each record goes to the partition of its key, which may not be its old one`);
     return BY_KEY;
   }
-  const isRight = layout.fitsPartitions(partitions);
-  if (isRight && layout.hasMovedKeys)
+  const placement = options.placement ?? layout.placement(partitions);
+  if (placement === "original" && layout.hasMovedKeys) {
     note("some keys are in several partitions, as in the original, so their records are in order only within each");
-  return { possiblePaths: new Set(files.map(({ source }) => source.path)), isRight, differsFromKeys: !layout.fitsOwnHash(partitions) };
+  }
+  if (options.placement === null && placement === "original" && layout.highestSegment === 0 && !layout.hasKeys) {
+    note("all records go to partition 0, which keeps their order; to spread them over the partitions, add --placement key");
+  }
+  return { possiblePaths: new Set(files.map(({ source }) => source.path)), placement, differsFromKeys: !layout.fitsOwnHash(partitions) };
+}
+
+/** Throws `InvalidFile` unless the rows can go to the partitions that they came from. */
+function checkOriginalPlacement(lacking: SurveyedFile | undefined, { highestSegment }: KeyLayout, partitions: number | null): void {
+  if (lacking !== undefined)
+    throw new InvalidFile(`${lacking.source.name}: lacks the column segment; save it with that, or omit --placement`);
+  if (partitions !== null && highestSegment < partitions) return;
+  throw new InvalidFile(
+    `the topic has no partition ${highestSegment}; create one with as many partitions as the original, or omit --placement`,
+  );
 }
 
 /** Returns false if the order is unknown but does not matter, because no key has two rows. Throws `InvalidFile` if it does matter. */

@@ -20,6 +20,7 @@ import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { EarlierImports } from "./earlier-imports.ts";
 import { inExportOrder } from "./export-order.ts";
+import { PLACEMENTS } from "./exports/key-layout.ts";
 import { RowSorter } from "./exports/row-sorter.ts";
 import { readHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
@@ -47,6 +48,12 @@ export const IMPORT_COMMAND: CommandDetails = {
     ENCODING_FLAG,
     defineCallFlag("--label", "TEXT", "makes this a separate import, to append the same records again", null),
     defineCallFlag("--file-order", null, "append exported rows as they are in the files, and not as they were stored", null),
+    defineCallFlag(
+      "--placement",
+      PLACEMENTS.join("|"),
+      "send exported rows to their original partitions, or to those of their keys",
+      "detected",
+    ),
     RETRY_FLAG,
     ...flagGroup("CSV:", [
       defineCallFlag("--delimiter", "CHARACTER", 'character between cells, or "tab"', "detected"),
@@ -67,6 +74,7 @@ export const IMPORT_COMMAND: CommandDetails = {
 async function importFiles({ operands: [name = "", ...operands], values, self }: CommandCall): Promise<number> {
   const settings = await readClientSettings(values, self);
   const options = readOptions(values);
+  const placement = values.choice("--placement", PLACEMENTS);
   const label = values.text("--label")?.text ?? "";
   if (settings.protocol === "ds") throw unsupported("import: Durable Streams carries no keys or headers; use --protocol pico");
   const progress = new ProgressLine(self);
@@ -97,7 +105,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
     const onSurveyed = (fraction: number): void => progress.show(() => `reading   ${bar(fraction)}`);
     const onSorted = (count: number): void => progress.show(() => `sorting   ${formatCount(count, "record")}`);
     const deps = { scanner, sorter, earlier: new EarlierImports(scanner, history), note, onSurveyed, onSorted };
-    const order = { partitions, isFileOrder: values.isOn("--file-order"), hasNewKeys: options.keyColumn !== null };
+    const order = { partitions, isFileOrder: values.isOn("--file-order"), hasNewKeys: options.keyColumn !== null, placement };
     await run.run(await inExportOrder(deps, files, order), history, self.clock.nowMs());
   } catch (error) {
     progress.clear();
@@ -124,6 +132,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
 /** Throws `settings`. */
 function readOptions(values: FlagValues): ReadOptions {
   values.assertAtMostOne(["--header-line", "--columns"]);
+  values.assertAtMostOne(["--key-column", "--placement"]);
   const given = values.text("--delimiter");
   const delimiter = given?.text.replace(/^(?:tab|\\t)$/, "\t") ?? null;
   if (given !== null && !/^[^"\r\n]$/u.test(delimiter ?? ""))

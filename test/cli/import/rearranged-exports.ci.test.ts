@@ -122,6 +122,32 @@ describe("partitions", () => {
     }
   });
 
+  test("rows that do not show where they belong are refused, until the user says so", async () => {
+    const rows = [0, 1].map((seq) => exportedRow(0, seq, seq, "device-17", String(seq)));
+    write("one-device.jsonl", linesOf(rows));
+    for (const name of ["/original", "/by-key"]) await succeed(`create ${name} --partitions 8`);
+    const refusal = { exitCode: 1, errors: expect.stringMatching(/--placement original.*nothing was appended/) };
+    expect(await pico("import /original one-device.jsonl")).toMatchObject(refusal);
+    await succeed("import /original one-device.jsonl --placement original");
+    expect((await succeed("import /original one-device.jsonl")).errors).toEndWith("appended=0\n");
+    expect(await placesOf("/original")).toEqual(placesIn(rows));
+    await succeed("import /by-key one-device.jsonl --placement key");
+    expect(await placesOf("/by-key")).toEqual(placesIn(rows.map((row) => ({ ...row, segment: 1 }))));
+  });
+
+  test("the original partitions are refused if the topic lacks one", async () => {
+    write("four.jsonl", linesOf(KAFKA));
+    await succeed("create /two --partitions 2");
+    const refusal = { exitCode: 1, errors: expect.stringContaining("has no partition 3") };
+    expect(await pico("import /two four.jsonl --placement original")).toMatchObject(refusal);
+  });
+
+  test("a query's selection of key, value and event time gets a note", async () => {
+    write("selection.jsonl", linesOf([{ key: "k", value: "v", event_time: "2030-01-31T09:00:00Z" }]));
+    await succeed("create /selection");
+    expect((await succeed("import /selection selection.jsonl")).errors).toContain("counts as plain rows");
+  });
+
   test("rows without the column segment get a note", async () => {
     write("unplaced.jsonl", linesOf(without(shuffled(KAFKA), "segment")));
     await succeed("create /unplaced --partitions 4");

@@ -19,6 +19,10 @@ const SEGMENT_KEYS_MAX = 100;
 /** Nodes take the time from the database, so their clocks differ by less than this. */
 const CLOCK_SKEW_MS_MAX = 1000;
 
+/** Whether a row goes to the partition that it came from, or to that of its key. */
+export const PLACEMENTS = ["original", "key"] as const;
+export type Placement = (typeof PLACEMENTS)[number];
+
 interface SegmentSpan {
   readonly id: number;
   firstMs: number;
@@ -75,6 +79,10 @@ export class KeyLayout {
     place.lastMs = timestampMs;
   }
 
+  get hasKeys(): boolean {
+    return this.#places.size > 0;
+  }
+
   get highestSegment(): number {
     return Math.max(0, ...this.#segments.keys());
   }
@@ -83,13 +91,16 @@ export class KeyLayout {
     return this.#fittingCounts.includes(partitions);
   }
 
-  /** Whether the rows belong into the partitions that their segments name. The target must have those. */
-  fitsPartitions(partitions: number): boolean {
+  /** Where the rows belong, or null if they do not show it. The target must have the partitions that their segments name. */
+  placement(partitions: number): Placement | null {
+    // Only the rows without a key could move, and they would lose their order.
+    if (this.fitsOwnHash(partitions)) return "original";
     // A plain stream is segment 0 too.
-    if (this.highestSegment === 0) return this.#fitsLibrdkafka && this.#isConclusive(partitions);
-    if (this.#fitsLibrdkafka || this.fitsOwnHash(partitions)) return true;
+    if (this.highestSegment === 0 && !this.#fitsLibrdkafka) return "key";
+    if (this.#fitsLibrdkafka) return this.highestSegment > 0 || this.#isConclusive(partitions) ? "original" : null;
     const hadFewer = this.#fittingCounts.length > 0;
-    return !(hadFewer || (this.hasMovedKeys && this.#fitsGrowth) || this.#seemsElastic());
+    if (hadFewer || (this.hasMovedKeys && this.#fitsGrowth) || this.hasRanges()) return "key";
+    return this.#compareSegments();
   }
 
   /** Whether it is certain that the segments hold ranges of hashes, as those of an elastic topic do. */
@@ -97,16 +108,20 @@ export class KeyLayout {
     return this.#keyedSpans().some(isNarrow);
   }
 
-  #seemsElastic(): boolean {
-    if (this.hasRanges()) return true;
+  /** Tells an elastic topic from partitions that a writer chose. With few keys, no segment shows a range by itself. */
+  #compareSegments(): Placement | null {
     const spans = this.#keyedSpans();
-    // With few keys, no segment shows a range by itself, so they are compared.
-    if (this.hasMovedKeys) return spans.every((left) => spans.every((right) => left === right || !sharesHashesAndTime(left, right)));
-    if (areSeparated(spans)) return true;
+    const hasPair = (test: (left: SegmentSpan, right: SegmentSpan) => boolean): boolean =>
+      spans.some((left) => spans.some((right) => left !== right && test(left, right)));
+    if (hasPair(sharesHashesAndTime)) return "original";
+    // A split leaves two segments without common hashes, unless all keys happen to be on one side.
+    const isUndivided = spans.length > 1 && !hasPair((left, right) => !sharesHashes(left, right));
+    if (isUndivided) return this.#isConclusive(2) ? "original" : null;
+    if (this.hasMovedKeys || areSeparated(spans)) return "key";
     const count = this.highestSegment + 1;
     const rangeOf = (hash: number): number => Math.floor((hash * count) / HASH_SPACE);
     const fitsEqualRanges = spans.every(({ id, lowestHash, highestHash }) => rangeOf(lowestHash) === id && rangeOf(highestHash) === id);
-    return fitsEqualRanges && this.#isConclusive(count);
+    return fitsEqualRanges && this.#isConclusive(count) ? "key" : null;
   }
 
   /** Returns the segments of an elastic topic that seem to have started before their parents ended. */

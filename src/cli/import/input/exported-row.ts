@@ -50,7 +50,11 @@ export function findExportNames(columns: readonly string[], subject: string, isL
 
 /** Call for a file that `findExportNames` has not recognised. A query may have made it of an export, and shuffled the rows. */
 export function noteUnrecognisedExport(columns: readonly string[], context: ReadContext): void {
-  if (context.isLiteral || !columns.includes("segment") || !columns.includes("seq")) return;
+  const hasPositions = columns.includes("segment") && columns.includes("seq");
+  const isSelection =
+    columns.every((column) => STANDARD_NAMES.some((name) => name === column)) &&
+    OPTIONAL_COLUMNS.some((column) => columns.includes(column));
+  if (context.isLiteral || !(hasPositions || isSelection)) return;
   context.note(
     "has some columns of an export, but counts as plain rows, which become JSON objects in the order of the file; " +
       "to restore the records and their order, save all columns of the export, and no others",
