@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import numbers
+import time
 from collections.abc import Iterable
 from datetime import datetime, timedelta, timezone
 
@@ -34,7 +35,7 @@ def stored_event_time(milliseconds: int | None) -> float | None:
 def check_not_in_future(times_ms: Iterable[int | None], ahead_max: Seconds) -> None:
     """The server would reject only the request that has such a time, after it has stored the requests before it."""
     ahead_seconds = checked_seconds("event_time_ahead_max", ahead_max)
-    now = datetime.now(timezone.utc).timestamp()
+    now = time.time()
     for index, time_ms in enumerate(times_ms):
         if time_ms is not None and time_ms / 1000 > now + ahead_seconds:
             problem = f"the event time of value {index} is {time_ms / 1000 - now:.0f} seconds ahead of this machine's time"
@@ -42,28 +43,28 @@ def check_not_in_future(times_ms: Iterable[int | None], ahead_max: Seconds) -> N
             raise ValueError(f"{problem}, the limit is {ahead_seconds:.0f}; {remedy}")
 
 
-def event_time_milliseconds(time: EventTime | None) -> int | None:
+def event_time_milliseconds(value: EventTime | None) -> int | None:
     """Drops any fraction of a millisecond."""
-    if time is None:
+    if value is None:
         return None
-    if isinstance(time, datetime):
-        check_aware("event_time", time)
-        milliseconds = (time - EPOCH) // timedelta(milliseconds=1)
+    if isinstance(value, datetime):
+        check_aware("event_time", value)
+        milliseconds = (value - EPOCH) // timedelta(milliseconds=1)
     else:
         # Rounding to microseconds first keeps a whole millisecond from becoming the one before it.
-        milliseconds = round(_checked_seconds(time) * 1_000_000) // 1000
+        milliseconds = round(_checked_seconds(value) * 1_000_000) // 1000
     if milliseconds < 0:
-        raise ValueError(f"event_time is {time}, which is before 1970; put such a time in the value or a header")
+        raise ValueError(f"event_time is {value}, which is before 1970; put such a time in the value or a header")
     return milliseconds
 
 
-def _checked_seconds(time: object) -> float:
-    if isinstance(time, bool) or not isinstance(time, numbers.Real) or not math.isfinite(time):
-        remedy = "parse it with datetime.fromisoformat" if isinstance(time, str) else "pass a datetime, or seconds since 1970"
-        raise TypeError(f"event_time is {time!r}; {remedy}")
-    seconds = float(time)
+def _checked_seconds(value: object) -> float:
+    if isinstance(value, bool) or not isinstance(value, numbers.Real) or not math.isfinite(value):
+        remedy = "parse it with datetime.fromisoformat" if isinstance(value, str) else "pass a datetime, or seconds since 1970"
+        raise TypeError(f"event_time is {value!r}; {remedy}")
+    seconds = float(value)
     if seconds >= SECONDS_END:
-        raise ValueError(f"event_time is {time}, which looks like milliseconds or a finer unit; pass seconds since 1970, or a datetime")
-    if 0 < seconds < SECONDS_MIN and not isinstance(time, _StoredSeconds):
-        raise ValueError(f"event_time is {time}, which looks like a date or a year; pass a datetime, as you must for a time in 1970")
+        raise ValueError(f"event_time is {value}, which looks like milliseconds or a finer unit; pass seconds since 1970, or a datetime")
+    if 0 < seconds < SECONDS_MIN and not isinstance(value, _StoredSeconds):
+        raise ValueError(f"event_time is {value}, which looks like a date or a year; pass a datetime, as you must for a time in 1970")
     return seconds
