@@ -91,4 +91,7 @@ def test_python_counts_on_from_typescripts_attempts_and_gets_its_failures(queue,
     assert refund_attempts == [(2, "ship", "RangeError", "no_route")]
     status = job.describe()
     assert status.failed_step == "label"
-    assert status.error.startswith("RangeError: no route\n    at ")
+    message, note, frame, *_ = status.error.splitlines()
+    assert message == "RangeError: no route"
+    assert note.startswith('The failure of the step "label" is final')
+    assert frame.startswith("    at ")

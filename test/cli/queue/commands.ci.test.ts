@@ -4,6 +4,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
+import { refPrefixOf } from "../../../src/wire/jobs.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
 import { eventually } from "../../support/eventually.ts";
 import { untilInView } from "../../support/fair-queue.ts";
@@ -485,7 +486,7 @@ test("job names all open waits, and retry says that they stay open", async () =>
 });
 
 test("signal refuses a very deep value, and steps prints one that 0.6.0 has stored", async () => {
-  const ref = "a-0-0-1798680706124";
+  const ref = `${refPrefixOf("old")}-0-0-1798680706124`;
   const deep = "[".repeat(100_000) + "]".repeat(100_000);
   expect((await start(`signal old ${ref} a ${deep}`)).errors).toContain("VALUE is nested 100000 levels deep, and the limit is 256");
   const record = `{"type":"signal","name":"a","value":${deep},"atMs":5}`;
