@@ -113,6 +113,23 @@ export class History {
       .map(({ name }) => this.instructions.get(name));
   }
 
+  /**
+   * The exception to law 9: a sleep, a wait or a call of another branch has ended since a step was called again. For the worker, that step
+   * may have lost a race, so it must not run while a later wait is open.
+   */
+  hasHeldStep(events: readonly HandlerEvent[]): boolean {
+    const hasRun = (name: string, history: History | undefined): boolean =>
+      history !== undefined && (ofType(history.events, "run").some((run) => run.name === name) || hasRun(name, history.rerun?.of));
+    const endsWait = ({ type, name }: HandlerEvent) => {
+      const leaf = this.instructions.get(name);
+      return type === "result" && (leaf.op === "sleep" || leaf.op === "wait" || isCall(leaf));
+    };
+    return this.openLeavesThatMatter(events).some(({ op, name }) => {
+      const later = events.slice(events.findIndex((event) => event.type === "call" && event.name === name));
+      return op === "step" && hasRun(name, this) && !ofType(later, "run").some((run) => run.name === name) && later.some(endsWait);
+    });
+  }
+
   /** The exception to law 12: the worker may have been killed between this call's sends and its record, and no other has stored that. */
   mayHaveLostCall(name: string): boolean {
     if (this.rerun?.of.mayHaveLostCall(name)) return true;

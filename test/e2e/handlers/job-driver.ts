@@ -139,6 +139,7 @@ export class JobDriver {
       this.#checkEndedCalls(answered);
     } else if (this.#silentLookups < STUCK_LOOKUPS) return;
     else if (needed.length > 0) this.#giveUp(9, "the job sleeps although it has a signal");
+    else if (history.hasHeldStep(events)) this.#isOver = true;
     else this.#giveUp(9, `the job sleeps for ${status.wait?.name ?? status.call}, which does not matter`);
   }
 
