@@ -239,7 +239,7 @@ describeInBrowser("the page of a job", () => {
       await nextPoll(page, "slow");
       expect(await page.getByRole("dialog").count()).toBe(0);
 
-      const redrive = await holdRequest(page, `**/${ref}/redrive?*`);
+      const redrive = await holdRequest(page, "**/family-redrive");
       await page.getByRole("button", { name: "Redrive" }).click();
       await redrive.arrived;
       await page.goBack();

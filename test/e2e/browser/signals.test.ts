@@ -48,8 +48,8 @@ describeInBrowser("an invalid signal", () => {
         await route.fulfill({ response });
       });
       await page.getByRole("button", { name: "Send signal" }).click();
-      await send("");
-      await dialog.getByText("The value is empty").waitFor();
+      await send("null");
+      await dialog.getByText("would look like the wait's timeout").waitFor();
       await send('"yes"');
       await dialog.getByText(/has rejected this value.*expected boolean, received string/).waitFor();
       await dialog.getByRole("button", { name: "Cancel" }).click();

@@ -316,13 +316,12 @@ function defineTests(): void {
     /** Ends the backoff, and returns the status from before that. */
     const hurry = async () => {
       const status = await job.describe();
-      if (status.state === "delayed" && status.wait === undefined) await job.retry();
+      if (status.state === "delayed" && status.wait?.type === "retry") await job.retry();
       return status;
     };
     await eventually(async () => {
-      const { state, attempts } = await hurry();
-      expect(state).not.toBe("dead");
-      return attempts > 6;
+      expect((await hurry()).state).not.toBe("dead");
+      return (await job.steps()).filter(({ type, name }) => type === "retry" && name === "finish").length > 10;
     }, WAIT_MS_MAX);
 
     await sql`ALTER TABLE imports DROP CONSTRAINT outage`;

@@ -23,7 +23,6 @@ const INTERNAL_MEMBERS = [
   "PicoQueue -> PicoQueue.linkForChildren().requireFair is optional",
   "PicoQueue -> PicoQueue.linkForChildren().routes.leaseRequests.isServerOld",
   "PicoQueue -> PicoQueue.linkForChildren().routes.locate",
-  "PicoQueue -> PicoQueue.linkForChildren().routes.redrive",
   "QueueMessage -> typeof QueueMessage.allowSteps(1)().rejectIfNew",
   "QueueMessage -> typeof QueueMessage.noteAttemptsMax",
   "QueueMessage -> typeof QueueMessage.noteQueue",
@@ -38,7 +37,6 @@ const INTERNAL_MEMBERS = [
   "TypedQueue -> TypedQueue.linkForChildren().requireFair is optional",
   "TypedQueue -> TypedQueue.linkForChildren().routes.leaseRequests.isServerOld",
   "TypedQueue -> TypedQueue.linkForChildren().routes.locate",
-  "TypedQueue -> TypedQueue.linkForChildren().routes.redrive",
 ];
 
 /** These members of responses are always present now. */
