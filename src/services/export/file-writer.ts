@@ -158,7 +158,7 @@ export class FileWriter {
     if (format !== "iceberg") {
       const source = `${metadata.clusterIdentity.slice(0, IDENTITY_DIGITS)}-${entry.streamId}`;
       const prefixed = format === "jsonl" ? [] : this.#prefixedOf(entry);
-      return filePath({ streamName: sourceName(metadata.view, entry), source, firstOffset: from, firstTimestampMs, format, prefixed });
+      return filePath({ streamName: this.#nameOf(entry), source, firstOffset: from, firstTimestampMs, format, prefixed });
     }
     const table = findTable(metadata, store, scopeIdOf(entry));
     if (table === null) throw new Superseded();
@@ -203,7 +203,14 @@ export class FileWriter {
   }
 
   #scopeOf(entry: StreamEntry): { readonly scopeId: number; readonly name: string } {
-    return { scopeId: scopeIdOf(entry), name: sourceName(this.deps.metadata.view, entry) };
+    return { scopeId: scopeIdOf(entry), name: this.#nameOf(entry) };
+  }
+
+  /** Throws `Superseded` if the stream is gone, as it is once its last export has been given up. Its topic may then be gone too. */
+  #nameOf(entry: StreamEntry): string {
+    const { view } = this.deps.metadata;
+    if (view.streamById(entry.streamId) === null) throw new Superseded();
+    return sourceName(view, entry);
   }
 
   #exportOf(entry: StreamEntry): TableExport {
