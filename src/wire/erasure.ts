@@ -1,0 +1,30 @@
+/** What the server reports about an erasure, and the limits of a request for one. */
+
+export const ERASED_KEYS_MAX = 10_000;
+
+/** In their order. Each names what the erasure is working on, or waiting for. */
+export const ERASURE_STAGES = ["records", "readers", "table", "payloads", "store", "done"] as const;
+export type ErasureStage = (typeof ERASURE_STAGES)[number];
+
+/** In their order. From `unreadable` on, no request returns an erased record. With `gone`, the stores no longer have its bytes. */
+export const ERASURE_MILESTONES = ["started", "unreadable", "gone"] as const;
+export type ErasureMilestone = (typeof ERASURE_MILESTONES)[number];
+
+export interface ErasureStatus {
+  /** A later erasure has a higher id, and starts only after this one is gone. */
+  readonly id: number;
+  readonly startedAtMs: number;
+  /** The last milestone that has been reached. */
+  readonly milestone: ErasureMilestone;
+  readonly stage: ErasureStage;
+  /** The number of different keys. */
+  readonly keyCount: number;
+  /** The stored records that have been erased so far. */
+  readonly recordCount: number;
+  /** What the stage is waiting for, or why it is failing. Empty if there is nothing to report. */
+  readonly note: string;
+  /** The note describes a failure. The stage is tried again until it succeeds. */
+  readonly isFailing: boolean;
+  /** The places where the records may still be afterwards, each with its remedy. */
+  readonly unreached: readonly string[];
+}
