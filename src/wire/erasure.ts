@@ -1,6 +1,10 @@
 /** What the server reports about an erasure, and the limits of a request for one. */
 
+import { MIB } from "../lib/units.ts";
+
 export const ERASED_KEYS_MAX = 10_000;
+/** Enough for that many keys of 300 bytes in base64. An email address has at most 254. */
+export const ERASE_BODY_BYTES_MAX = 4 * MIB;
 
 /** In their order. Each names what the erasure is working on, or waiting for. */
 export const ERASURE_STAGES = ["records", "readers", "table", "payloads", "store", "done"] as const;
@@ -10,9 +14,12 @@ export type ErasureStage = (typeof ERASURE_STAGES)[number];
 export const ERASURE_MILESTONES = ["started", "unreadable", "gone"] as const;
 export type ErasureMilestone = (typeof ERASURE_MILESTONES)[number];
 
+/** How far the latest erasure of a stream or topic has come. */
 export interface ErasureStatus {
-  /** A later erasure has a higher id, and starts only after this one is gone. */
+  /** A later erasure with the same `historyTag` has a higher id, and starts only after this one is gone. */
   readonly id: number;
+  /** Changes when the name is deleted and created again, and with a restore or an accepted loss. Ids under two tags are unrelated. */
+  readonly historyTag: string;
   readonly startedAtMs: number;
   /** The last milestone that has been reached. */
   readonly milestone: ErasureMilestone;

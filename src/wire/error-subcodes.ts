@@ -14,6 +14,8 @@ export type ErrorSubcode =
   | "keys_not_tracked" // the queue cannot pause or list keys
   | "cannot_rerun" // the job is not dead, or something else keeps the queue from replacing it
   | "stream_replaced" // the stream was deleted and created again during a search, so its cursor is useless
+  | "no_erasure" // the stream exists, but nothing was ever erased from it
+  | "erasure_running" // the request can succeed once the erasure in the detail `erasureId` is gone
   | "overloaded" // the node's disk, upload backlog or memory is full
   | "node_stopping" // another node will soon serve the request. `nodeStopping` in `lib/errors.ts` builds this error
   | "schema_registry"; // records cannot be decoded, because the registry is missing or does not respond properly

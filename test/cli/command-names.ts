@@ -1,7 +1,7 @@
 /** The commands that the help must list, and that the shells must complete. */
 
 export const COMMANDS =
-  "serve create head append read tail ls close delete trim export import copy topic group subscription queue outbox auth config admin backup open restore doctor bench completion".split(
+  "serve create head append read tail ls close delete trim erase export import copy topic group subscription queue outbox auth config admin backup open restore doctor bench completion".split(
     " ",
   );
 export const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];

@@ -112,6 +112,8 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   }
   for (const [name, handle] of Object.entries({ PicoStream: stream, PicoTopic: topic })) {
     calls[`${name}.appendPayload`] = () => handle.appendPayload(new Uint8Array(1), options);
+    calls[`${name}.erase`] = () => handle.erase(["k"], options);
+    calls[`${name}.erasureStatus`] = () => handle.erasureStatus(options);
     for (const method of ["records", "latest"] as const) calls[`${name}.${method}`] = () => handle[method](options).next();
   }
   for (const method of ["create", "ensure", "describe", "keys", "receive", "redrive", "purge", "delete"] as const) {

@@ -15,12 +15,18 @@ export function decodeText(bytes: Uint8Array): string | null {
 
 /** Reads standard input to its end. Returns null if it is not text, or longer than 1 MiB. */
 export async function readInputText(input: DataInput): Promise<string | null> {
+  const bytes = await readToEnd(input, INPUT_BYTES_MAX);
+  return bytes === null ? null : decodeText(bytes);
+}
+
+/** Returns null if the input is longer than `bytesMax`. */
+export async function readToEnd(input: Pick<DataInput, "read">, bytesMax: number): Promise<Uint8Array | null> {
   const chunks: Uint8Array[] = [];
-  for (let size = 0; size <= INPUT_BYTES_MAX; ) {
-    const buffer = new Uint8Array(4 * KIB);
+  const buffer = new Uint8Array(64 * KIB);
+  for (let size = 0; size <= bytesMax; ) {
     const count = await input.read(buffer);
-    if (count === 0) return decodeText(concatBytes(chunks));
-    chunks.push(buffer.subarray(0, count));
+    if (count === 0) return concatBytes(chunks);
+    chunks.push(buffer.slice(0, count));
     size += count;
   }
   return null;

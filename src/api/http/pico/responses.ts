@@ -43,9 +43,10 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
   head["content-type"] = "application/json";
   const nextSeq = rejection.details.tail;
   const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
-  const { position } = rejection.details;
+  const { position, erasureId } = rejection.details;
   const parts = error instanceof PartlyFencedError ? describePartsByField(error.parts, error.topic) : undefined;
-  const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}), position, parts };
+  const details = { ...(hasNextSeq ? { next_seq: nextSeq } : {}), position, parts, erasure_id: erasureId };
+  const body = { error: rejection.code, message: rejection.message, ...details };
   return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
 }
 

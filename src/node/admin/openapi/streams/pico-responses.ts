@@ -23,6 +23,7 @@ const PicoError = t.Object(
     message: t.String({ description: "What failed, the value, and the remedy" }),
     next_seq: t.Optional(t.Integer({ minimum: 0, description: "The stream's tail, if it is relevant to the error" })),
     position: t.Optional(t.String({ description: "Where a read of a whole topic can continue after `offset_gone`" })),
+    erasure_id: t.Optional(t.Integer({ minimum: 0, description: "The running erasure that has caused a `conflict`" })),
     parts: t.Optional(
       t.Object(
         {},
