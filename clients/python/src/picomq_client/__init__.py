@@ -16,6 +16,7 @@ cancelled.
 """
 
 from ._client import Client
+from ._erasure import ErasureStatus
 from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze, StepError, StoredError
 from ._job_handle import CallStep, ChildCounts, JobHandle, JobStatus, Step, Wait
 from ._listing import Listing
@@ -47,6 +48,7 @@ __all__ = [
     "Client",
     "DeadLetter",
     "DiscardedResults",
+    "ErasureStatus",
     "FinishedJob",
     "Job",
     "JobBatch",
