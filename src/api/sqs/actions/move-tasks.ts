@@ -11,6 +11,7 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { isPicoError } from "../../../lib/errors.ts";
+import { isErasedLetter } from "../../../services/queues/definitions/erased-letters.ts";
 import type { LeasedJob } from "../../../services/queues/definitions/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/definitions/receipt.ts";
 import {
@@ -224,7 +225,11 @@ async function moveSome(
       skipped.push(...(await findAbandoned(call, call.storedName(name), ofQueue)));
       const group = ofQueue.filter((message) => !skipped.includes(message));
       if (group.length === 0) continue;
-      await rideOutOutage(context, () => call.sendCopies(call.storedName(name), group.map(toNewRecord)));
+      await rideOutOutage(context, async () => {
+        // A message that is being erased is only deleted, because its copy would outlast the erasure.
+        const copies = group.filter(({ record }) => !isErasedLetter(context.metadata.view, record)).map(toNewRecord);
+        if (copies.length > 0) await call.sendCopies(call.storedName(name), copies);
+      });
       const ack = group.map(({ receipt }) => receipt);
       await rideOutOutage(context, () => queues.settle(source.storedName, { ack, acceptsOldReceipts: true }));
     }

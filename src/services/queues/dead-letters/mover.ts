@@ -30,6 +30,7 @@ import { BatchAppender } from "../core/batch-appender.ts";
 import type { OtherQueues, QueueContext } from "../core/context.ts";
 import { jobOfDeadLetter } from "../core/endings/ending-job.ts";
 import { endJobs } from "../core/endings/endings.ts";
+import { isErasedLetter } from "../definitions/erased-letters.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { MoveBatch } from "../state/format/record.ts";
 import { findUnsettledDeadLetters, withdrawDeadLetters } from "./dead-letter-queue.ts";
@@ -208,7 +209,9 @@ export class DeadLetterMover extends BatchAppender<MoveBatch> {
   /** Appends the copies. If the source rejects some or all, this returns which ones it has. Throws if the append must be repeated. */
   async #appendCopies(batch: MoveBatch, producer: Producer): Promise<AppendOutcome> {
     const isFirstAttempt = this.#firstAttemptLetters !== null;
-    const letters = this.#firstAttemptLetters ?? (await this.#readRemainingLetters(batch));
+    const remaining = this.#firstAttemptLetters ?? (await this.#readRemainingLetters(batch));
+    // An erasure may have begun since the batch did.
+    const letters = remaining.filter((letter) => !isErasedLetter(this.context.view, letter));
     this.#firstAttemptLetters = null;
     try {
       if (letters.length > 0) await appendCopiesOf(this.context.cluster, this.context.state, batch.streamId, letters, producer);

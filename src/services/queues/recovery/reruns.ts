@@ -11,7 +11,7 @@
  *   get an entry, which is withheld until the rerun ends, and is removed if it has failed.
  * - The dead job's steps are locked from the first read until the commit. So a signal is either copied, or follows the link.
  */
-import type { NewRecord } from "../../../engine/records/record.ts";
+import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
@@ -25,6 +25,7 @@ import type { Intake } from "../core/intake/intake.ts";
 import { reconsiderId } from "../core/intake/unfinished-id.ts";
 import { isListed } from "../dead-letters/reader.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
+import { isErasedLetter } from "../definitions/erased-letters.ts";
 import type { PreviewOptions, RerunPreview, RerunRequest } from "../definitions/queue-service.ts";
 import { firstOriginOf, originOf, parentOf } from "../definitions/record-headers.ts";
 import { newRerunMark } from "../definitions/rerun-mark.ts";
@@ -122,6 +123,8 @@ export class Reruns {
       this.#open(id);
       let replacement: JobOrigin | null = null;
       try {
+        // An erasure may have begun while the steps were read.
+        this.#requireNotErased(dead.record);
         const appended = toReplacement(this.context.view, dead.job.record, mark, request.edit);
         replacement = await this.#append(appended);
         await new StepCopier(this.context, streams).copy(stream, offsets, replacement);
@@ -149,6 +152,7 @@ export class Reruns {
       throw unavailable(deadLetters.appender.failure ?? "the job's dead letter is being stored");
     }
     if (!isListed(await deadLetters.reader.statusOf(found))) throw this.#notDead(origin);
+    this.#requireNotErased(record);
     if (streamsOf(view, state.config.settings.source).some(({ settings }) => isCompacted(settings))) {
       const problem = "the queue's source is compacted, so a rerun would remove any later record with the job's key";
       throw cannotRerun(`${problem}; redrive the job, or send a new one`);
@@ -159,6 +163,11 @@ export class Reruns {
       throw cannotRerun(`${problem}; ${adviceForMoreRoom(state)}`);
     }
     return { ...found, record, first: firstOriginOf(queue, job.record) ?? originOf(job) };
+  }
+
+  /** The replacement would be a later record with the erased key and body, which the erasure leaves alone. */
+  #requireNotErased(letter: StoredRecord): void {
+    if (isErasedLetter(this.context.view, letter)) throw cannotRerun("the job is being erased from the queue's source; send a new job");
   }
 
   get #waitingCount(): number {

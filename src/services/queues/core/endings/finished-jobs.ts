@@ -38,7 +38,7 @@ export function noteFinished(state: QueueState, job: EndingJob, entry: Entry | u
     offset: position.offset,
     count: 1,
     // How many of the row's jobs may still have their records in the source.
-    storedCount: outcome === "lost" ? 0 : 1,
+    storedCount: outcome === "lost" || job.isErased === true ? 0 : 1,
     // These two are for other rows: `holes` marks the offsets that a longer row skips, and `jobCount` is for the kind `counted`.
     holes: 0,
     jobCount: 0,

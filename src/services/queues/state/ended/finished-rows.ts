@@ -282,6 +282,8 @@ function canMerge(last: FinishedRow, row: FinishedRow): boolean {
   if (row.kind === "counted") return true;
   // A job that a redrive has moved has `firstOrigin`, which is where it was first sent. A row has room for only one.
   if (last.firstOrigin !== undefined || row.firstOrigin !== undefined) return false;
+  // Only the first jobs of a row can have records, so an erased job would seem to have one again.
+  if (row.storedCount > 0 && last.storedCount < last.count) return false;
   const index = row.offset - last.offset;
   const isAdjacent = index === last.count;
   const canGapBeHoles = index > last.count && index <= HOLE_BITS;

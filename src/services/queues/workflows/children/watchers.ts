@@ -204,6 +204,13 @@ export class Watchers {
     }
   }
 
+  /** Has every waiting child checked again, for jobs that have vanished from the backlog, where the state still shows them as waiting. */
+  checkAllAgain(): void {
+    for (const { children } of this.#watchers.values()) children.noteEnds(() => true);
+    // This makes `react` notify the parents' queues.
+    this.context.state.watchedEnds.add(null);
+  }
+
   /** Forgets the queues that have stopped asking. */
   keepUp(): void {
     const { clock } = this.context;

@@ -1,0 +1,34 @@
+/** Defines the call by which an erasure has a queue cancel its erased jobs. This feature has no background task, and keeps nothing in memory. */
+import { readOnly } from "../../cluster/owner-calls.ts";
+import type { CallKinds } from "../core/calls.ts";
+import type { Core } from "../core/delivery/wiring.ts";
+import type { DeadLetters } from "../dead-letters/wiring.ts";
+import type { Results } from "../results/wiring.ts";
+import type { Workflows } from "../workflows/wiring.ts";
+import { ErasedJobs, type SearchProgress } from "./erased-jobs.ts";
+
+interface Features {
+  readonly core: Core;
+  readonly deadLetters: DeadLetters;
+  readonly results: Results;
+  readonly workflows: Workflows;
+}
+
+export function defineErasureCalls({ define }: CallKinds<Features>) {
+  const cancelErased = define(
+    "cancelErasedJobs",
+    (queue, [progress]: [SearchProgress | null]) => {
+      const { context, core, deadLetters, results, workflows } = queue;
+      const erasedJobs = new ErasedJobs(context, {
+        intake: core.intake,
+        deadLetters,
+        outputs: results.outputs,
+        watchers: workflows.watchers,
+      });
+      return queue.respondAfter(() => erasedJobs.step(progress));
+    },
+    { since: 17 },
+  );
+  // A step is safe to repeat, so a lost response is no unknown outcome.
+  return { cancelErased: readOnly(cancelErased) };
+}
