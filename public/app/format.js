@@ -10,7 +10,7 @@ export function formatCount(value) {
   return isNumber(value) ? integer.format(value) : NO_VALUE;
 }
 
-/** The records of a compacted stream are counted by their offsets, which include the removed ones. */
+/** The records of a compacted or erased stream are counted by their offsets, which include the removed ones. */
 export function formatRecordCount(count, isCompacted) {
   return `${isCompacted && isNumber(count) ? "≤ " : ""}${formatCount(count)}`;
 }

@@ -6,6 +6,8 @@ import { encodeName, encodeQuery } from "./routes.js";
 const BATCH_TYPE = "application/vnd.picomq.batch+json";
 /** Writes get a longer timeout because they wait for durability and may be large. */
 export const WRITE_TIMEOUT_MS = 30_000;
+/** An inspection may read the object store, so a page makes one only on every third poll. */
+export const INSPECT_EVERY = 3;
 export const PARTITIONS_MAX = 1024;
 export const SEGMENTS_MAX = 256;
 const PRODUCER_IDS = 64;

@@ -10,10 +10,11 @@ import { streamHref, streamsHref } from "../routes.js";
 import { RecordFilter } from "../search/filter.js";
 import { withSearch } from "../search/view.js";
 import { openSettingsDialog } from "../settings/edit-dialog.js";
-import { headOfStream, inspectStream } from "../streams-api.js";
+import { headOfStream, INSPECT_EVERY, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
 import { showConsumersView } from "./consumers-view.js";
 import { showDetailsView } from "./details-view.js";
+import { makeErasurePanel } from "./erasure-panel.js";
 import { showFilesPanel } from "./files-panel.js";
 import { makeFilesSummary } from "./files-summary.js";
 import { showLiveView } from "./live-view.js";
@@ -29,8 +30,6 @@ const VIEWS = {
   details: showDetailsView,
 };
 const LABELS = { records: "Records", live: "Live tail", append: "Append", consumers: "Consumers", details: "Details" };
-/** An inspection may read the object store, so it runs only on every third poll. */
-const INSPECT_EVERY = 3;
 
 /** Calls `onTopic` with the head if the name turns out to be a whole topic's. */
 export function showStream(root, route, { feed, signal, navigate, onTopic }) {
@@ -237,7 +236,8 @@ function makeLayout(name, stream, files, navigate) {
   const head = pageHead(name, subtitle, tags, segment === null ? Object.values(actions) : [actions.trim]);
   const tabs = element("nav", { class: "tabs", "aria-label": "Views of this stream" });
   const view = element("div");
-  const present = element("div", {}, tiles, problem, files.notice, tabs, view);
+  const erasure = makeErasurePanel();
+  const present = element("div", {}, tiles, problem, erasure.root, files.notice, tabs, view);
   const missing = element(
     "div",
     { class: "panel empty", hidden: true },
@@ -252,6 +252,7 @@ function makeLayout(name, stream, files, navigate) {
     const failures = [denied.has("problem") ? null : headProblem, denied.has("inspectionProblem") ? null : inspectionProblem];
     setText(problem, isMissing ? "" : (failures[0] ?? failures[1] ?? ""));
     if (isMissing) return;
+    erasure.show(inspection?.erasure);
     if (subtitle !== null) setText(subtitle, `${stream.noun} ${segment}`);
     if (known !== null) renderWhenChanged(tags, known, () => [...headTags(known), files.tag, ...childLinks(name, known)]);
     renderWhenChanged(tiles, [known, inspection, totals], () => statTiles(known, inspection, segment === null ? (totals ?? {}) : null));
@@ -287,7 +288,7 @@ function childLinks(name, { nextSegments }) {
 
 /** Only the catalog knows how many records thinning has left. */
 function recordCountOf(head, totals) {
-  if (head.isThinned && typeof totals?.records === "number") return formatCount(totals.records);
+  if (head.isThinned && typeof totals?.records === "number") return formatRecordCount(totals.records, totals.compacted);
   return formatRecordCount(head.nextOffset - head.startOffset, head.isCompact || head.isThinned || totals?.compacted);
 }
 

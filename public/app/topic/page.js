@@ -6,6 +6,7 @@ import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatBytes, formatCompact, formatCount, formatRecordCount } from "../format.js";
 import { showAppendView } from "../pages/append-view.js";
 import { showConsumersView } from "../pages/consumers-view.js";
+import { makeErasurePanel } from "../pages/erasure-panel.js";
 import { showFilesPanel } from "../pages/files-panel.js";
 import { makeFilesSummary } from "../pages/files-summary.js";
 import { showLiveView } from "../pages/live-view.js";
@@ -17,6 +18,7 @@ import { withSearch } from "../search/view.js";
 import { openSettingsDialog } from "../settings/edit-dialog.js";
 import { openGrowDialog, openTopicTrimDialog } from "./actions.js";
 import { showTopicDetailsView } from "./details-view.js";
+import { watchErasure } from "./erasure-watch.js";
 import { TopicFeed } from "./feed.js";
 import { activeOf, totalLoad } from "./layout.js";
 import { showLayoutView } from "./layout-view.js";
@@ -51,9 +53,11 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   const problem = element("p", { class: "form-problem", role: "alert" });
   const tabs = element("nav", { class: "tabs", "aria-label": "Views of this topic" });
   const view = element("div");
+  const erasure = makeErasurePanel();
+  watchErasure(topic, signal, erasure.show);
   root.append(
     pageHead(name, null, tags, [settings, ...(isElastic ? [] : [grow]), close, ...others]),
-    element("div", {}, tiles, problem, files.notice, tabs, view),
+    element("div", {}, tiles, problem, erasure.root, files.notice, tabs, view),
   );
 
   let totals = {};

@@ -98,11 +98,16 @@ function describeEntry(entry: CatalogEntry, parts: readonly StreamEntry[], tails
     expiresAtMs,
     ...sumTails(parts, tails),
     bytes: sumSizes(parts, tails),
-    ...(parts.some(({ base, thinned }) => base !== undefined && thinned === undefined) && { compacted: true as const }),
+    ...(parts.some(hasUncountedGaps) && { compacted: true as const }),
   };
   if (isStream(entry)) return { kind: "stream", ...common, partitions: 1, closed: tails.get(entry.streamId)?.isClosed ?? entry.isClosed };
   const kind = entry.scaling === null ? "partitioned" : "elastic";
   return { kind, ...common, partitions: entry.active.length, closed: entry.status === "closed" };
+}
+
+/** Only thinning keeps a count of the records that it has removed. */
+function hasUncountedGaps({ base, thinned, erased }: StreamEntry): boolean {
+  return (base !== undefined && thinned === undefined) || erased !== undefined;
 }
 
 function describeOutput(output: ListedOutput): Static<typeof CatalogStream> {

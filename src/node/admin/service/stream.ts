@@ -7,6 +7,7 @@ import { isTransferPending } from "../../../metadata/apply/ownership.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import type { Erasures } from "../../../services/erasure/erasures.ts";
 import type { SessionStats, Streams } from "../../../services/streams/service/streams.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
 import { headerValues } from "../../../wire/stream-settings.ts";
@@ -25,12 +26,13 @@ export interface DescribeStreamDeps {
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly streams: Streams;
+  readonly erasures: Pick<Erasures, "statusInView">;
 }
 
 /** Reads the stream's data objects from the store. Everything else is in memory. */
 export async function describeStream(
   { streamId }: StreamEntry,
-  { metadata, engine, streams }: DescribeStreamDeps,
+  { metadata, engine, streams, erasures }: DescribeStreamDeps,
   local: LocalNode,
 ): Promise<Description | null> {
   const { view } = metadata;
@@ -42,10 +44,12 @@ export async function describeStream(
   const stats = streams.inspect(streamId);
   const { settings, startOffset, transfer } = entry;
   const nodeId = view.ownerOf(entry)?.owner.name.nodeId ?? null;
+  const topic = topicOf(view, entry);
+  const erasure = erasures.statusInView(topic?.name ?? entry.name, entry.segment?.topicId ?? streamId);
   return {
     name: entry.name,
     streamId,
-    topic: topicOf(view, entry),
+    topic,
     ...describeOwner(metadata, entry, local),
     contentType: settings.contentType,
     kafkaTopic: kafkaTopicOf(view, entry),
@@ -66,6 +70,7 @@ export async function describeStream(
     forks: describeForks(view, entry),
     objects: describeObjects(objects),
     serving: stats === null ? null : describeServing(stats),
+    ...(erasure !== null && { erasure: { ...erasure, unreached: [...erasure.unreached] } }),
   };
 }
 

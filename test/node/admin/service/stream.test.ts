@@ -26,7 +26,8 @@ async function open(options: TestNodeOptions = {}): Promise<TestNode> {
 async function inspect(node: TestNode, name: string) {
   const entry = node.metadata.view.streamByName(name);
   if (entry === null) throw new Error(`no stream ${name}`);
-  const result = await describeStream(entry, node, LOCAL);
+  const { metadata, engine, streams } = node;
+  const result = await describeStream(entry, { metadata, engine, streams, erasures: { statusInView: () => null } }, LOCAL);
   if (result === null) throw new Error(`stream ${name} is gone`);
   // JSON has no bigint: the listener writes its digits.
   const sent = { ...result, ttlSeconds: result.ttlSeconds === null ? null : Number(result.ttlSeconds) };
