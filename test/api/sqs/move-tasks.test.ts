@@ -1,11 +1,13 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { listMessageMoveTasks, startMessageMoveTask } from "../../../src/api/sqs/actions/move-tasks.ts";
 import { Call } from "../../../src/api/sqs/call.ts";
 import { Input } from "../../../src/api/sqs/wire/input.ts";
 import { NO_AUDITOR } from "../../../src/services/audit/acts.ts";
+import { ErasedJobRemoval } from "../../../src/services/queues/service/erased-job-removal.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
-import { QueueRequests } from "../../services/queues/queue-requests.ts";
+import { JobRequests } from "../../services/queues/job-requests.ts";
+import { bodiesOf, QueueRequests } from "../../services/queues/queue-requests.ts";
 import { deadJob, kill, step } from "../../services/queues/recovery/dead-jobs.ts";
 import { Family } from "../../services/queues/workflows/children/family.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -16,7 +18,7 @@ test("a move task whose node stops during a receive is not reported as completed
   await using cluster = new PayloadCluster();
   const queue = await QueueRequests.create(cluster);
   await queue.send("a");
-  const { queues, holds } = queue.node.core;
+  const { queues, holds, metadata } = queue.node.core;
   const stop = new AbortController();
   const receive = queues.receive.bind(queues);
   queues.receive = (...values) => {
@@ -29,6 +31,7 @@ test("a move task whose node stops during a receive is not reported as completed
     auditor: NO_AUDITOR,
     queues,
     holds,
+    metadata,
     recentSettings: new Map(),
     stopping: stop.signal,
   };
@@ -47,10 +50,19 @@ test("a move task goes on after the client that started it has gone", async () =
   const destination = new QueueRequests(cluster, source.node, "other");
   await destination.call("PUT", "");
   await source.send("a");
-  const { queues, holds } = source.node.core;
+  const { queues, holds, metadata } = source.node.core;
   const leaving = new AbortController();
   const stopping = new AbortController().signal;
-  const context: Json = { clock: cluster.clock, log: silentLog, auditor: NO_AUDITOR, queues, holds, recentSettings: new Map(), stopping };
+  const context: Json = {
+    clock: cluster.clock,
+    log: silentLog,
+    auditor: NO_AUDITOR,
+    queues,
+    holds,
+    metadata,
+    recentSettings: new Map(),
+    stopping,
+  };
   const exchange: Json = { grant: null, forwarded: null, headers: {}, request: { signal: leaving.signal } };
   const arn = "arn:aws:sqs:us-east-1:000000000000";
   const call = new Call(context, exchange, new Input({ SourceArn: `${arn}:jobs`, DestinationArn: `${arn}:other` }), "task");
@@ -73,7 +85,7 @@ test("a move task skips a child whose parent has gone on without it, and says so
   await family.untilOpen(parent, 0);
   await family.store(parent, step("refund"));
   await deadJob(children);
-  const { queues, holds } = children.node.core;
+  const { queues, holds, metadata } = children.node.core;
   const { signal } = new AbortController();
   const context: Json = {
     clock: cluster.clock,
@@ -81,6 +93,7 @@ test("a move task skips a child whose parent has gone on without it, and says so
     auditor: NO_AUDITOR,
     queues,
     holds,
+    metadata,
     recentSettings: new Map(),
     stopping: signal,
   };
@@ -93,4 +106,26 @@ test("a move task skips a child whose parent has gone on without it, and says so
   expect(await latest()).toMatchObject({ Status: "COMPLETED", ApproximateNumberOfMessagesMoved: 1, FailureReason: reason });
   expect(await failed.describe()).toMatchObject({ ready: 1, leased: 0 });
   expect(await children.fates(...parent.refs)).toEqual(["dead"]);
+});
+
+test("a move task makes no copy of a message that is being erased", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } });
+  await new QueueRequests(cluster, queue.node, "failed").call("PUT", "");
+  await queue.post({ key: "ann", body: "secret" });
+  await queue.post({ key: "bob", body: "other" });
+  await queue.rejectAll();
+  await queue.dead();
+  const { queues, holds, metadata, erasures } = queue.node.core;
+  using _held = spyOn(ErasedJobRemoval.prototype, "removeSome").mockResolvedValue(false);
+  await cluster.during(erasures.start("/jobs", [Buffer.from("ann")]));
+
+  const { signal } = new AbortController();
+  const services = { clock: cluster.clock, log: silentLog, auditor: NO_AUDITOR, queues, holds, metadata };
+  const context: Json = { ...services, recentSettings: new Map(), stopping: signal };
+  const exchange: Json = { grant: null, forwarded: null, headers: {}, request: { signal } };
+  const call = new Call(context, exchange, new Input({ SourceArn: "arn:aws:sqs:us-east-1:000000000000:failed" }), "task");
+  await startMessageMoveTask(call);
+  await eventually("the task has ended", async () => ((await listMessageMoveTasks(call)) as Json).Results[0].Status === "COMPLETED");
+  expect(bodiesOf(await queue.receive())).toEqual(["other"]);
 });

@@ -4,7 +4,8 @@
  */
 import { keyMatcher } from "../../../domain/erased-keys.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
-import type { Erasure, ErasureTarget } from "../../../metadata/state/erasure.ts";
+import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
+import type { ErasureTarget } from "../../../metadata/state/erasure.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import { fromDeadLetter, headerText, originOf } from "./record-headers.ts";
@@ -12,16 +13,15 @@ import { fromDeadLetter, headerText, originOf } from "./record-headers.ts";
 /** A target may have 10,000 digests, so its matcher is built only once. */
 const MATCHERS = new WeakMap<ErasureTarget, (key: Uint8Array) => boolean>();
 
-/** Returns the latest erasure of the stream or topic with this name, if it has had one. */
-export function erasureOf(view: View, name: string): Erasure | undefined {
-  return (view.topics.byName(name) ?? view.streamByName(name))?.erasure;
-}
-
 /** Whether the record is the dead letter of a job that a running erasure removes. Only a running erasure knows its keys. */
 export function isErasedLetter(view: View, letter: StoredRecord): boolean {
-  const erasure = erasureOf(view, headerText(letter, DEAD_LETTER_HEADERS.source) ?? "");
-  if (erasure === undefined || erasure.target === null || letter.key === null) return false;
-  if (!matcherOf(erasure.target)(letter.key)) return false;
+  const source = headerText(letter, DEAD_LETTER_HEADERS.source) ?? "";
+  return isErasedFromSource(view, source, letter) || isErasedFromAncestor(view, source, letter);
+}
+
+function isErasedFromSource(view: View, source: string, letter: StoredRecord): boolean {
+  const erasure = (view.topics.byName(source) ?? view.streamByName(source))?.erasure;
+  if (erasure === undefined || erasure.target === null || !hasErasedKey(erasure.target, letter)) return false;
 
   const { segmentId, offset, timestampMs } = originOf(fromDeadLetter(letter));
   const end = erasure.target.ends.find((each) => each.segmentId === segmentId);
@@ -31,8 +31,24 @@ export function isErasedLetter(view: View, letter: StoredRecord): boolean {
   return timestampMs < (stream?.createdAtMs ?? erasure.startedAtMs);
 }
 
-function matcherOf(target: ErasureTarget): (key: Uint8Array) => boolean {
-  const matcher = MATCHERS.get(target) ?? keyMatcher(target);
-  MATCHERS.set(target, matcher);
-  return matcher;
+/** A fork shares its first records with the stream that it was forked from, and loses them if that stream does. */
+function isErasedFromAncestor(view: View, source: string, letter: StoredRecord): boolean {
+  let fork = view.streamByName(source)?.fork ?? null;
+  if (fork === null) return false;
+  const { offset } = fromDeadLetter(letter).record;
+  while (fork !== null && offset < fork.offset) {
+    const ancestor = view.streamById(fork.sourceId);
+    if (ancestor === null) return false;
+    const target = tableExportOf(view, ancestor.segment?.topicId ?? ancestor.streamId)?.erasure?.target ?? null;
+    const endOffset = target?.ends.find(({ streamId }) => streamId === ancestor.streamId)?.endOffset ?? 0;
+    if (target !== null && offset < endOffset && hasErasedKey(target, letter)) return true;
+    fork = ancestor.fork;
+  }
+  return false;
+}
+
+function hasErasedKey(target: ErasureTarget, { key }: StoredRecord): boolean {
+  const matches = MATCHERS.get(target) ?? keyMatcher(target);
+  MATCHERS.set(target, matches);
+  return key !== null && matches(key);
 }

@@ -14,13 +14,13 @@
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { causeOfMissing, type QueueContext, type StreamOffsets } from "../core/context.ts";
+import { causeOfMissing, erasedEndOf, type QueueContext, type StreamOffsets } from "../core/context.ts";
 import { type EndingJob, jobAtPosition, jobOfRecord } from "../core/endings/ending-job.ts";
-import { endJobs } from "../core/endings/endings.ts";
+import { type CauseOfMissing, endJobs } from "../core/endings/endings.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { hasUnknownResult, learnResults } from "../core/stored-result.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
-import { erasureOf, isErasedLetter } from "../definitions/erased-letters.ts";
+import { isErasedLetter } from "../definitions/erased-letters.ts";
 import { fromDeadLetter, isDeadLetterOf } from "../definitions/record-headers.ts";
 import { ingestedOffsets, readRecords } from "../jobs/job-list.ts";
 import type { Outputs } from "../results/outputs.ts";
@@ -88,9 +88,8 @@ export class ErasedJobs {
     // A read that began before the records were removed can still make jobs of them.
     await this.deps.intake.whenReadsEnd();
     records.clear();
-    const ends = erasureOf(view, state.config.settings.source)?.target?.ends ?? [];
-    const ranges = ends
-      .map(({ streamId, endOffset }) => ({ streamId, from: 0, to: endOffset }))
+    const ranges = [...state.cursors.keys()]
+      .map((streamId) => ({ streamId, from: 0, to: erasedEndOf(view.streamById(streamId)) }))
       .filter(({ streamId, to }) => state.isSource(streamId) && state.firstUnsettledOffset(streamId) < to);
     return { phase: "source", ranges, letterTails: [], hasMetErasedLetter: false };
   }
@@ -105,15 +104,18 @@ export class ErasedJobs {
 
     const found = await readRecords(this.context, streamId, offsets);
     const missing = [...found].filter(([, record]) => record === null).map(([offset]) => ({ streamId, offset }));
-    // A worker may still finish a job whose record a trim or compaction has removed, so those are left alone.
-    const erased = missing.filter((position) => causeOfMissing(this.context, position) === "cancelled");
-    const isDone = await this.#cancel(erased, (position) => (state.hasJobAt(position) ? jobAtPosition(state, position) : null));
+    const { cancelled = [], compacted = [] } = Object.groupBy(missing, (position) => causeOfMissing(this.context, position));
+    const jobAt = (position: Position): EndingJob | null => (state.hasJobAt(position) ? jobAtPosition(state, position) : null);
+    // In the compacted part of a stream, the job may not be an erased one. It can never be delivered again, but its worker may finish it.
+    const jobUnlessLeased = (position: Position): EndingJob | null =>
+      state.entries.find(streamId, position.offset)?.state === "leased" ? null : jobAt(position);
+    const isDone = (await this.#end(cancelled, "cancelled", jobAt)) && (await this.#end(compacted, "compacted", jobUnlessLeased));
     return { next: isDone ? Math.max(...found.keys()) + 1 : from, hasErasedLetter: false };
   }
 
   /** The queue never sees the erased jobs of its backlog, so whatever waits for a job there must check whether that still exists. */
   async #notifyWaitersOfBacklog(): Promise<void> {
-    const { state, cluster, nowMs } = this.context;
+    const { state, view, nowMs } = this.context;
     const { outputs, watchers } = this.deps;
     state.noteUnknownJobsEnded();
     // A job can get signals before it has run.
@@ -121,7 +123,7 @@ export class ErasedJobs {
     watchers.checkAllAgain();
     for (const origin of state.lookups.jobsWithOutput()) {
       const streamId = state.sourceIdOf(origin.segmentId);
-      if (streamId === undefined || !cluster.mayBeErased({ streamId, offset: origin.offset })) continue;
+      if (streamId === undefined || origin.offset >= erasedEndOf(view.streamById(streamId))) continue;
       if (origin.offset >= (state.cursors.get(streamId)?.position ?? 0)) await outputs.addMissingEnd(origin);
     }
   }
@@ -154,7 +156,7 @@ export class ErasedJobs {
       !state.hasJobAt({ streamId, offset }) && state.statusOf(streamId, offset) === "waiting";
     if (letters.some(isUnread)) state.overrides.requireRoom(streamId);
     const positions = letters.map((letter) => ({ streamId, offset: letter.offset, letter }));
-    const isDone = await this.#cancel(positions, ({ letter, ...position }) => this.#takeRedriven(position, letter));
+    const isDone = await this.#end(positions, "cancelled", ({ letter, ...position }) => this.#takeRedriven(position, letter));
     return { next: isDone ? page.next : from, hasErasedLetter: true };
   }
 
@@ -171,10 +173,14 @@ export class ErasedJobs {
   }
 
   /**
-   * Cancels the jobs at these positions. `takeJob` returns null for one that has ended meanwhile. Returns false if some must wait, because
+   * Ends the jobs at these positions, except those for which `takeJob` returns null. Returns false if some must wait, because
    * their results or their dead letters are being stored.
    */
-  async #cancel<Erased extends Position>(positions: readonly Erased[], takeJob: (position: Erased) => EndingJob | null): Promise<boolean> {
+  async #end<Erased extends Position>(
+    positions: readonly Erased[],
+    cause: CauseOfMissing,
+    takeJob: (position: Erased) => EndingJob | null,
+  ): Promise<boolean> {
     const { state, nowMs } = this.context;
     const { appender } = this.deps.deadLetters;
     const entryAt = ({ streamId, offset }: Position) => state.entries.find(streamId, offset);
@@ -185,10 +191,10 @@ export class ErasedJobs {
       positions.flatMap((position) => entryAt(position) ?? []),
     );
 
-    const cancellable = positions.filter((position) => !isBeingAppended(position) && !hasUnknownResult(this.context, entryAt(position)));
-    const jobs = cancellable.flatMap((position) => takeJob(position) ?? []);
-    endJobs(state, jobs, "cancelled", nowMs());
+    const endable = positions.filter((position) => !isBeingAppended(position) && !hasUnknownResult(this.context, entryAt(position)));
+    const jobs = endable.flatMap((position) => takeJob(position) ?? []);
+    endJobs(state, jobs, cause, nowMs());
     if (appender.failure !== null && positions.some(isBeingAppended)) throw unavailable(appender.failure);
-    return cancellable.length === positions.length;
+    return endable.length === positions.length;
   }
 }

@@ -1,12 +1,13 @@
 /**
- * Takes the queues of a source through the search for its erased jobs (`erasure/erased-jobs.ts`). It runs on the node that carries out the
- * erasure. The progress is only in memory, so another node searches again from the start.
- *
- * The queues of a fork need no search. Their jobs begin where the fork does, and so are none of its source's records.
+ * Takes the queues of a source and of its forks through the search for erased jobs (`erasure/erased-jobs.ts`). It runs on the node that
+ * carries out the erasure. The progress is only in memory, so another node searches again from the start.
  */
 import type { Clock } from "../../../lib/clock.ts";
-import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
+import { withForks } from "../../../metadata/apply/erasure.ts";
+import { streamsOfScope, tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { View } from "../../../metadata/state/view.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { queuesOf } from "../definitions/directory.ts";
 import type { SearchProgress } from "../erasure/erased-jobs.ts";
@@ -43,7 +44,7 @@ export class ErasedJobRemoval {
     this.#searches.set(scopeId, search);
 
     const untilMs = clock.monotonicMs() + TURN_MS;
-    for (const { streamId: queueId } of queuesOf(metadata.view, scope.name)) {
+    for (const { streamId: queueId } of queuesOfScope(metadata.view, scopeId, scope.name)) {
       for (let progress = search.queues.get(queueId) ?? null; progress !== "finished"; ) {
         if (clock.monotonicMs() >= untilMs) return false;
         // There is no response if the queue has been deleted.
@@ -66,4 +67,10 @@ export class ErasedJobRemoval {
       if (erasure?.id !== erasureId || erasure.stage !== "readers") this.#searches.delete(scopeId);
     }
   }
+}
+
+/** Returns the hidden streams of the queues that read the stream or topic, or any of its forks. */
+function queuesOfScope(view: View, scopeId: number, name: string): StreamEntry[] {
+  const forks = streamsOfScope(view, scopeId).flatMap((stream) => withForks(view, stream).filter((each) => each !== stream));
+  return [name, ...forks.map((fork) => fork.name)].flatMap((source) => queuesOf(view, source));
 }
