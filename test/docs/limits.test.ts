@@ -8,6 +8,7 @@ import * as limits from "../../src/domain/limits.ts";
 import { streamCapacityOf } from "../../src/domain/memory/stream-capacity.ts";
 import { KIB, MIB } from "../../src/lib/units.ts";
 import { MESSAGE_BYTES_MAX as SCHEDULED_JOB_BYTES_MAX, SCHEDULES_MAX } from "../../src/services/queues/schedules/scheduler.ts";
+import { ERASED_KEYS_MAX } from "../../src/wire/erasure.ts";
 import * as jobs from "../../src/wire/jobs.ts";
 import * as queues from "../../src/wire/queue-settings.ts";
 
@@ -56,6 +57,7 @@ test("each size, count and duration on the page of limits is that of the code", 
     "records in one append of the Pico protocol": limits.BATCH_RECORDS_MAX,
     "headers of a record in that append": limits.RECORD_HEADERS_MAX,
     "payloads in one append": limits.BATCH_PAYLOADS_MAX,
+    "keys in one erasure": ERASED_KEYS_MAX,
     "values in the JSON of a request": limits.JSON_VALUES_MAX,
     "levels of nesting in that JSON": limits.JSON_DEPTH_MAX,
     "producers that a stream, partition or segment remembers": limits.PRODUCER_SLOTS_MAX,

@@ -38,10 +38,9 @@ testOnNode("a shell command runs jobs, and returns a result", async (machine) =>
   await expectAsShown(machine, "guides/job-results.md", "result-from-shell");
 });
 
-testOnNode("a stream is written again without one customer", async (machine) => {
+testOnNode("one customer is erased, and the notes name what is not reached", async (machine) => {
   await expectAsShown(machine, "guides/erasing.md", "erase");
-  const kept = await Array.fromAsync(clientOf(machine).stream("/signups-2").records({ live: "off" }), (record) => record.text());
-  expect(kept).toEqual(['{"customer":"c1"}', '{"customer":"c3"}']);
+  expect(await machine.run("cat notes.txt")).toMatch(/not reached: .*backups/);
 });
 
 testOnNode("only the selected dead letters are redriven", async (machine) => {

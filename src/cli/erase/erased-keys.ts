@@ -33,6 +33,7 @@ const DOUBTS_IN_LINE: readonly Doubt[] = [
   [/[\p{Cc}\p{Cf}]/u, "has an invisible character"],
   [/^\s|\s$/, "has spaces around the key"],
   [/\s\s|[^\S ]/, "has several spaces or an unusual one"],
+  [/[\uff01-\uff5e]/, "has full-width letters or digits"],
   [/(^|\s)#(\s|$)/, "looks like a comment"],
   [/^\d+\.(0+|\d+E\+\d+)$/i, "looks like an id that a spreadsheet has turned into a decimal number"],
 ];

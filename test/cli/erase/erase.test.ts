@@ -157,6 +157,7 @@ describe("--file", () => {
     ["looks like JSON", "[1]\n"],
     ["has an invisible character", "c2\n\ufeffc9\n"],
     ["an unusual one", "c2\nAnn\u00a0Lee\n"],
+    ["full-width", "\uff17\n"],
     ["looks like a comment", "c2\nc9 # asked in May\n"],
     ["a spreadsheet", "1.23457E+15\n"],
     ["a spreadsheet", "7.0\n"],

@@ -236,6 +236,18 @@ export const STREAM_ACTIONS: Actions = {
       Kafka: deleteRecords,
     },
   },
+  "erase keys, or follow an erasure": {
+    prepare: createStream,
+    ways: {
+      HTTP: (caller, { stream }) => caller.http("POST", `/_sys/erase${stream}`, { keys: ["c2"] }),
+      "HTTP, to follow": async (caller, { root, stream }) => {
+        await root.client.stream(stream).erase("c2", { until: "started" });
+        await caller.http("GET", `/_sys/erase${stream}`);
+      },
+      client: ({ client }, { stream }) => client.stream(stream).erase("c2", { until: "started" }),
+      pico: (caller, { stream }) => caller.pico(`erase ${stream} --key c2 --until started`),
+    },
+  },
   close: {
     prepare: createStream,
     ways: {
