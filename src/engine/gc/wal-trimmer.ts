@@ -123,6 +123,31 @@ export class WalTrimmer {
     return round;
   }
 
+  /**
+   * Trims this node's WAL up to its commit, and deletes what ended registrations have left, without waiting for the slow loop. Returns true
+   * if the store then has none of those bytes, and false if deletes are on hold. Throws if the store has refused a delete.
+   */
+  async clear(own: RegistrationName, upTo: number): Promise<boolean> {
+    const { wal } = this.#options;
+    this.requestTrim(own, upTo);
+    for (const registration of await this.#endedWithSegments()) this.requestTrim(registration, ALL_NUMBERS);
+    await this.trimNow();
+    const hasOldBytes = (await wal.hasOldFiles?.()) ?? (await wal.list(own, 0)).some((number) => number <= upTo);
+    return !hasOldBytes && (await this.#endedWithSegments()).length === 0;
+  }
+
+  /** Leaves out the WALs that are never trimmed: those that are kept after a loss, and those of a copy's original. */
+  async #endedWithSegments(): Promise<RegistrationName[]> {
+    const { wal, metadata } = this.#options;
+    const names = await wal.registrationsWithSegments();
+    const kept = listKeptRemains(metadata.view);
+    const restore = lastRestore(metadata.view);
+    return names.filter((name) => {
+      const entry = metadata.view.registration(name);
+      return entry?.state === "ended" && findKeptWal(kept, name) === null && (restore === null || !isRegisteredBefore(entry, restore));
+    });
+  }
+
   async #trimAll(): Promise<void> {
     // The search for leftovers lists all WALs. If that fails, the requested trims are still made.
     try {

@@ -168,6 +168,12 @@ export class LogCache {
     return low;
   }
 
+  /** Stops serving the stream's present records below `endOffset`, which must be uploaded. Records that are added later are served. */
+  noteErased(streamId: number, endOffset: number): void {
+    const log = this.#logs.get(streamId);
+    if (log !== undefined) log.erasedEnd = Math.min(endOffset, log.durableOffset);
+  }
+
   /** Drops a log that has no session and no entries. */
   dropLogIfIdle(log: StreamLog): void {
     if (!log.isHeld && log.isEmpty) this.#remove(log);

@@ -33,6 +33,8 @@ export class StreamLog {
   isHeld = false;
   /** The stream's changes in the newest interval that has any. Null once that interval is uploaded. */
   changes: StreamChanges | null = null;
+  /** The cached batches below this offset may have records that were erased since, so reads go to the data objects. */
+  erasedEnd = 0;
   /** Where the next entry begins. */
   #nextOffset: number;
   #positions = NO_POSITIONS;

@@ -75,6 +75,11 @@ export class BlockScan {
     return (this.entries[this.#at + 1]?.streamId ?? this.lastStreamId) === entry.streamId;
   }
 
+  /** True if the next block is unread, and contains only streams with lower ids. */
+  isUnreadBelow(streamId: number): boolean {
+    return this.unread !== null && (this.entries[this.#at + 1]?.streamId ?? this.lastStreamId) < streamId;
+  }
+
   /** First offset of the block after the next one, or null if that block starts with another stream. */
   get offsetAfterUnread(): number | null {
     const next = this.entries[this.#at + 1];

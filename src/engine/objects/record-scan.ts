@@ -113,6 +113,19 @@ export class RecordScan {
     }
   }
 
+  /** Skips the streams with lower ids. Reads only the one block that they may share with the given stream. */
+  async skipToStream(streamId: number): Promise<void> {
+    while ((this.streamId ?? streamId) < streamId) {
+      if (this.blocks.isUnreadBelow(streamId)) {
+        this.blocks.skipUnread();
+        continue;
+      }
+      if (!this.isOpen) await this.open();
+      this.batch();
+      this.next();
+    }
+  }
+
   /** Skips the rest of the stream. */
   skipStream(streamId: number): Promise<void> {
     return this.skipBelow(streamId, Number.POSITIVE_INFINITY);

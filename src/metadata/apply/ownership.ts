@@ -7,10 +7,12 @@
  * - Release, acquire and hand-over preserve the deadline, so a change of owner never shortens a stream's lifetime.
  * - A transfer is pending until the target owns the stream, the transfer's deadline passes, or either node is gone.
  */
+
 import { sameRegistration } from "../../domain/identity/registration.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
+import { isBeingErased } from "../state/erasure.ts";
 import type { View } from "../state/view.ts";
 import { type MetadataState, ttlMsOf } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
@@ -33,7 +35,7 @@ export function applyAcquire(
     return sameRegistration(owner.owner.name, proposer.name) ? done({ streamEpoch: entry.streamEpoch }) : rejected("owned");
   }
   const deadlineMs = state.unownedDeadlineMs(entry);
-  if (deadlineMs !== null && atMs >= deadlineMs && command.type === "acquire_stream") {
+  if (deadlineMs !== null && atMs >= deadlineMs && command.type === "acquire_stream" && !isBeingErased(entry)) {
     dropStream(state, entry, "expired");
     return rejected("expired");
   }

@@ -16,6 +16,7 @@ import { changeRetention, withRetention } from "../commands/retention.ts";
 import { isCompacted, isProtected, withOptions } from "../commands/stream-options.ts";
 import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
+import { isBeingErased } from "../state/erasure.ts";
 import { firstNeededOffset, NO_PROGRESS, newFileExport } from "../state/file-export.ts";
 import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topic-entries.ts";
 import type { View } from "../state/view.ts";
@@ -99,6 +100,7 @@ export function applyMarkTopic({ state }: ApplyContext, command: CommandOf<"mark
   const topic = state.topics.byId(command.topicId);
   if (topic === null || (topic.status === "deleting" && command.mark === "close")) return rejected("unknown_stream");
   if (command.mark === "delete" && isProtected(topic.settings)) return rejected("protected");
+  if (command.mark === "delete" && isBeingErased(topic)) return rejected("erasing");
   if (command.mark === "delete") state.putTopic({ ...topic, status: "deleting" });
   else if (topic.status === "open") state.putTopic({ ...topic, status: "closing" });
   return done();

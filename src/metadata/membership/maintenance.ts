@@ -2,9 +2,11 @@
  * The lease holder's background work, done in bounded rounds: expiring unowned streams, and abandoning prepared objects that
  * were never committed. `apply` rechecks both commands against the row's timestamp, so a stale or mistaken holder does no harm.
  */
+
 import type { Command } from "../commands/command.ts";
 import type { Proposal } from "../log/metadata.ts";
 import type { StreamEntry } from "../state/entries.ts";
+import { isBeingErased } from "../state/erasure.ts";
 import type { MetadataState } from "../tables/state.ts";
 import { MAINTENANCE_COMMANDS_PER_ROUND, PREPARED_OBJECT_GRACE_MS } from "./limits.ts";
 
@@ -73,7 +75,7 @@ export class Maintenance {
         return;
       }
       const entry = step.value;
-      if (state.ownerOf(entry) !== null || isInUse(entry.streamId)) continue;
+      if (state.ownerOf(entry) !== null || isInUse(entry.streamId) || isBeingErased(entry)) continue;
       const deadlineMs = state.unownedDeadlineMs(entry);
       if (deadlineMs === null || nowMs < deadlineMs) continue;
       if (needsConsentToExpire?.(entry) === true) yield { type: "acquire_expired_stream", streamId: entry.streamId };

@@ -45,6 +45,11 @@ export function protectedError(name: string, refused: string): PicoError {
   return new PicoError("protected", `${name} is protected, so it cannot ${refused}; to turn that off, ${remedy}`);
 }
 
+export function erasingError(name: string): PicoError {
+  const remedy = `wait for it with pico erase ${operandOf(name)}`;
+  return new PicoError("conflict", `${name} cannot be deleted until its erasure has removed the records from the store; ${remedy}`);
+}
+
 export function protectedQueueError(queue: string, refused: string): PicoError {
   const remedy = `run pico queue set ${operandOf(queue)} --no-protected, or set protected to false in its settings`;
   return new PicoError("protected", `queue ${JSON.stringify(queue)} is protected, so it cannot ${refused}; to turn that off, ${remedy}`);

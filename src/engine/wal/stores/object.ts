@@ -99,6 +99,10 @@ export class ObjectWal implements WalStore {
     return this.objects.read(this.#key(registration, number));
   }
 
+  async renew(registration: RegistrationName): Promise<void> {
+    this.#trimmed.delete(this.#prefix(registration));
+  }
+
   async trim(registration: RegistrationName, upTo: number, mayDelete = async () => true): Promise<readonly TrimFailure[]> {
     const failures: TrimFailure[] = [];
     const numbers: number[] = [];

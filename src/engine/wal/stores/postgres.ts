@@ -85,6 +85,10 @@ export class PostgresWal implements WalStore {
     // A visible row is already committed.
   }
 
+  async renew(registration: RegistrationName): Promise<void> {
+    this.#trimmed.delete(formatRegistration(registration));
+  }
+
   async trim(
     registration: RegistrationName,
     upTo: number,

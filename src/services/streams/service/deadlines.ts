@@ -17,6 +17,7 @@ import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { isBeingErased } from "../../../metadata/state/erasure.ts";
 import { deadlineAfter, StreamExpiry } from "../sessions/expiry.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
@@ -270,6 +271,7 @@ export class StreamDeadlines {
   /** True if this node knows that the stream has expired. Only the owner can know that for a sliding deadline. */
   isExpired(entry: StreamEntry): boolean {
     const { metadata, table, isOurs } = this.#deps;
+    if (isBeingErased(entry)) return false;
     const session = table.byId(entry.streamId);
     if (session !== undefined) return table.isDue(session);
     if (!mayExpireStreams(metadata)) return false;

@@ -26,6 +26,7 @@ import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import {
   type ChangeEffects,
   checkSettingsChange,
+  erasingError,
   NO_EFFECTS,
   protectedError,
   type SettingsUpdate,
@@ -208,6 +209,7 @@ export class TopicLifecycle {
     if (status === "open" || (mark === "delete" && status !== "deleting")) {
       const outcome = await this.#propose({ type: "mark_topic", topicId, mark }, name);
       if (!outcome.applied && outcome.code === "protected") throw protectedError(name, "be deleted");
+      if (!outcome.applied && outcome.code === "erasing") throw erasingError(name);
       if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`topic ${name} cannot be changed now`);
     }
     if (await watch.until(() => isDone(topicId), OWNERS_WAIT_MS, stopping)) return topic;

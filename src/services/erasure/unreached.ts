@@ -1,0 +1,66 @@
+/** Lists the places where an erasure leaves its records, or the digests of its keys. */
+import { streamsAffectedBy } from "../../metadata/apply/erasure.ts";
+import { streamsOfScope } from "../../metadata/apply/table-scope.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { Erasure } from "../../metadata/state/erasure.ts";
+import { isTableProgress } from "../../metadata/state/file-export.ts";
+import { listKeptRemains } from "../../metadata/state/kept-remains.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { queuesOf } from "../queues/definitions/directory.ts";
+
+/** What the cluster keeps its data in. */
+export interface StorageSetup {
+  readonly hasBucket: boolean;
+  readonly hasMirror: boolean;
+  readonly isMetadataInPostgres: boolean;
+  readonly isWalInPostgres: boolean;
+}
+
+/** It gives counts and no names, because the caller's token may not cover the other streams. */
+export function listUnreached(view: View, setup: StorageSetup, name: string, scopeId: number, erasure: Erasure): string[] {
+  const entries = streamsOfScope(view, scopeId);
+  const places: string[] = [];
+  if (hasLiveSource(view, entries[0])) places.push("the records that this fork shares with its source; erase the source too");
+  const ownIds = new Set(entries.map(({ streamId }) => streamId));
+  const forkCount = streamsAffectedBy(view, scopeId, erasure).filter(
+    ({ streamId, isDeleted }) => !ownIds.has(streamId) && !isDeleted,
+  ).length;
+  if (forkCount > 0) places.push(`the records that were appended to forks (${forkCount}), and their tables and files; erase each fork too`);
+  const queueCount = queuesOf(view, name).length;
+  if (queueCount > 0) places.push(`the keys, steps, results and dead letters that its queues (${queueCount}) have stored`);
+  if (entries.some(hasPlainFiles)) places.push("its exported Parquet or JSON Lines files; delete or rewrite them");
+  if (listKeptRemains(view).length > 0) places.push("the WALs and orphans that are kept after a loss; pico admin gc lists them");
+  const stoppedIds = stoppedNodesWithLocalWal(view);
+  if (stoppedIds.length > 0) places.push(`the WAL directories of the stopped nodes ${stoppedIds.join(", ")}; start them, or delete those`);
+  places.push("backups, until their generations are replaced; after a restore, erase the keys again");
+  places.push("copies elsewhere, such as those of pico copy, pico export and consumers");
+  if (setup.hasBucket) places.push("the old versions of objects, if the bucket has versioning or soft delete; let them expire");
+  if (setup.isWalInPostgres)
+    places.push("the dead rows of Postgres, which has the WAL, until their space is reused, and its own logs and backups");
+  else if (setup.isMetadataInPostgres) places.push("the dead rows of Postgres, which have salted digests of the keys, but no records");
+  if (setup.hasMirror) places.push("the mirror of the command log, which has salted digests of the keys, but no records");
+  return places;
+}
+
+function hasLiveSource(view: View, entry: StreamEntry | undefined): boolean {
+  let source = view.streamById(entry?.fork?.sourceId ?? -1);
+  while (source?.isDeleted === true) source = view.streamById(source.fork?.sourceId ?? -1);
+  return source !== null;
+}
+
+function hasPlainFiles(entry: StreamEntry): boolean {
+  const progress = isTableProgress(entry) ? entry.otherFiles : entry.files;
+  const format = entry.files?.format ?? "iceberg";
+  return format !== "iceberg" || (progress !== undefined && (progress.fileCount > 0 || progress.plan !== null));
+}
+
+/** A stop deletes the WAL, but not during a backup, and no running node can check another's disk. */
+function stoppedNodesWithLocalWal(view: View): number[] {
+  const reachable = new Set([...view.unendedRegistrations()].map(({ wal }) => wal.description));
+  return [...view.nodes()].flatMap(({ nodeId }) => {
+    const last = view.currentRegistration(nodeId);
+    return last?.state === "ended" && last.wal.kind === "local" && last.committedNumber > 0 && !reachable.has(last.wal.description)
+      ? [nodeId]
+      : [];
+  });
+}
