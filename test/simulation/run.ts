@@ -3,7 +3,7 @@
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Each feature has a fixed share of the seeds
  * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--queues`, `--kafka`, `--transactions`,
  * `--sleepers`, `--children`, `--outputs`, `--outbox`, `--copies`, `--compaction`, `--payloads` or `--files`,
- * every seed has that feature. With `--memory`, the nodes of every seed are short of memory.
+ * every seed has that feature. With `--memory`, the nodes of every seed are short of memory. Only `--erasures` runs erasures.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
@@ -11,7 +11,7 @@ import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { closeSuite } from "../support/test-report.ts";
 import { composeNodeFactory } from "./cluster/compose-node.ts";
-import { requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
+import { ERASURE_KINDS, requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
 import { describeOptions, type SimulationOptions } from "./scenario/options.ts";
 import { drawSeedOptions } from "./scenario/seed-options.ts";
 import { type RunResult, runSimulation } from "./simulation.ts";
@@ -78,6 +78,7 @@ interface Arguments {
   readonly hasCopies: boolean;
   /** Give every seed compacted streams. */
   readonly hasCompaction: boolean;
+  readonly hasErasures: boolean;
   readonly isShortOfMemory: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;
@@ -121,6 +122,7 @@ function readArguments(argv: readonly string[]): Arguments {
       transactions: { type: "boolean", default: false },
       outbox: { type: "boolean", default: false },
       copies: { type: "boolean", default: false },
+      erasures: { type: "boolean", default: false },
       memory: { type: "boolean", default: false },
       jobs: { type: "string", default: String(availableParallelism()) },
       verbose: { type: "boolean", default: false },
@@ -147,6 +149,7 @@ function readArguments(argv: readonly string[]): Arguments {
     hasOutbox: values.outbox,
     hasCopies: values.copies,
     hasCompaction: values.compaction,
+    hasErasures: values.erasures,
     isShortOfMemory: values.memory,
     jobs: Math.max(1, parseCount(values.jobs, "--jobs")),
     isVerbose: values.verbose,
@@ -224,8 +227,8 @@ async function runMany(args: Arguments): Promise<number> {
   const totals: Record<string, number> = {};
   for (const { counts } of reports) for (const [kind, count] of Object.entries(counts)) totals[kind] = (totals[kind] ?? 0) + count;
   printCounts(totals);
-  const missing =
-    args.seeds >= seedsForAllKinds(args.isCluster) ? requiredKinds(args.isCluster).filter((kind) => totals[kind] === undefined) : [];
+  const required = args.hasErasures ? ERASURE_KINDS : requiredKinds(args.isCluster);
+  const missing = args.seeds >= seedsForAllKinds(args.isCluster) ? required.filter((kind) => totals[kind] === undefined) : [];
   for (const kind of missing) console.log(`never happened: ${kind}`);
   const code = closing(reports);
   return missing.length > 0 ? 1 : code;
@@ -274,6 +277,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   if (args.hasTransactions) flags.push("--transactions");
   if (args.hasOutbox) flags.push("--outbox");
   if (args.hasCopies) flags.push("--copies");
+  if (args.hasErasures) flags.push("--erasures");
   if (args.isShortOfMemory) flags.push("--memory");
   const child = Bun.spawn([process.execPath, import.meta.path, ...flags], {
     env: { ...process.env, ...WORKER_ENVIRONMENT, BUN_JSC_useFTLJIT: seeds / jobs >= LAST_COMPILER_SEEDS_MIN ? "1" : "0" },
@@ -300,7 +304,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.isShortOfMemory ? " --memory" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.hasErasures ? " --erasures" : ""}${args.isShortOfMemory ? " --memory" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

@@ -26,6 +26,7 @@ import { createActors, drawPlans } from "./scenario/cast.ts";
 import { CompactionScenario } from "./scenario/compaction-scenario.ts";
 import { CopyScenario } from "./scenario/copy-scenario.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
+import { ErasureScenario } from "./scenario/erasure-scenario.ts";
 import { FileScenario } from "./scenario/file-scenario.ts";
 import { FullVolume } from "./scenario/full-volume.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
@@ -156,6 +157,8 @@ class Run {
   readonly #outbox: OutboxScenario | null;
   /** Null in a run without copies. */
   readonly #copies: CopyScenario | null;
+  /** Null in a run without erasures. */
+  readonly #erasures: ErasureScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -182,6 +185,7 @@ class Run {
       this.#retention.noteApplied(command, details, atMs);
       this.#subscriptions?.noteApplied(command);
       this.#files?.checker.noteApplied(command);
+      this.#erasures?.noteApplied(command);
     };
     const ownership = new OwnershipChecker(world, this.#checker);
     const client = new Client(world, cluster, (response) => ownership.note(response));
@@ -194,7 +198,10 @@ class Run {
     this.#queues = options.queues === null ? null : new QueueScenario(topicDeps, options.queues);
     this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
-    this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
+    this.#erasures = options.erasures === undefined ? null : new ErasureScenario(topicDeps, options.erasures);
+    // A run with erasures checks its own tables, which lose rows.
+    const files = this.#erasures === null ? options.files : null;
+    this.#files = files === null ? null : new FileScenario(topicDeps, files, topicNames, this.#payloads?.streams ?? []);
     this.#sleepers = options.sleepers === undefined ? null : new SleeperScenario(topicDeps, options.sleepers);
     this.#outputs = options.outputs === undefined ? null : new OutputScenario(topicDeps, options.outputs);
     this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
@@ -240,6 +247,7 @@ class Run {
       this.#transactions,
       this.#outbox,
       this.#copies,
+      this.#erasures,
     ];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
@@ -266,6 +274,7 @@ class Run {
       if (this.#payloads !== null && world.nowMs < PAYLOAD_PHASE_MS_MIN) return false;
       if (sleepers !== null && world.nowMs < SLEEPER_PHASE_MS_MIN) return false;
       if (outputs !== null && world.nowMs < OUTPUT_PHASE_MS_MIN) return false;
+      if (world.nowMs < (this.#options.erasures?.phaseMs ?? 0)) return false;
       // Do not end the load during a pause: its effects on the other nodes only show under load.
       const isPaused = this.#options.cluster !== null && this.#cluster.nodes.some(({ process }) => process?.isPaused === true);
       return !isPaused && this.#stage.slowdown === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
@@ -284,6 +293,7 @@ class Run {
     this.#untilUp("the end");
     // Before the reads, which would open streams that the export has to find on its own.
     this.#drainFiles();
+    this.#drainDozing(this.#erasures, "the erasures");
     this.#readBack("through the running nodes");
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#queues, "the queue");
@@ -369,6 +379,7 @@ class Run {
       await this.#transactions?.readBack();
       await this.#compaction?.readBack();
       await this.#copies?.readBack();
+      await this.#erasures?.readBack();
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);
       this.#checkStates();
@@ -380,6 +391,7 @@ class Run {
 
   #loseStore(): void {
     const world = this.#world;
+    if (this.#options.hasSqlWal === true) return;
     if (world.failure !== null || this.#options.cluster === null || !world.prng.branch("store loss").chance(STORE_LOSS_CHANCE)) return;
     const loss = new StoreLoss({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options });
     this.#drain({ drain: () => loss.run() }, "the loss of the store");

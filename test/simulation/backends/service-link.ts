@@ -89,7 +89,7 @@ export class ServiceLink {
 
   constructor(
     readonly service: SimService,
-    private readonly process: SimProcess,
+    readonly process: SimProcess,
     private readonly host: number,
   ) {
     this.#label = `${process.name} ${service.name} `;
@@ -103,9 +103,9 @@ export class ServiceLink {
 
   /**
    * Calls the service. `operate` runs there as one synchronous step, and returns the result or throws a `PicoError`. Any other
-   * error fails the run. `timeoutMs` shortens the service's default timeout.
+   * error fails the run. It is told whether the caller has already given up or died. `timeoutMs` shortens the service's default timeout.
    */
-  call<T>(what: string, kind: "read" | "write", operate: () => T, timeoutMs = Number.POSITIVE_INFINITY): Promise<T> {
+  call<T>(what: string, kind: "read" | "write", operate: (isLate: boolean) => T, timeoutMs = Number.POSITIVE_INFINITY): Promise<T> {
     const { service, process } = this;
     const { world } = service;
     if (process.isDead) return never();
@@ -155,7 +155,8 @@ export class ServiceLink {
       world.scheduler.schedule(callFaults.requestMs, `${label} arrives`, () => {
         if (isCut && service.prng.chance(0.5)) return;
         if (process.isDead && kind === "write") world.trace.count(`fault ${service.name} write from a dead process`);
-        const sendBack = this.#takeEffect(what, callFaults, operate, resolve, reject);
+        const isLate = hasResponded || process.isDead;
+        const sendBack = this.#takeEffect(what, callFaults, () => operate(isLate), resolve, reject);
         world.breakpoints.pass(process, label, "effect");
         if (isCut || callFaults.loseResponse || service.cutHosts.has(this.host)) {
           world.trace.count(`fault ${service.name} response lost`);

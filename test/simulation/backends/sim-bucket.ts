@@ -11,6 +11,7 @@ import { checksum64 } from "../../../src/lib/checksum.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { WALL_ORIGIN_MS } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
+import { TemporaryFiles } from "./temporary-files.ts";
 
 interface StoredObject {
   readonly bytes: Uint8Array;
@@ -24,6 +25,10 @@ export class SimBucket {
   #sortedKeys: readonly string[] | null = null;
   /** While true, creates fail for lack of space. */
   isFull = false;
+  refusesDeletes = false;
+  /** The keys whose last create arrived after its caller had given up. */
+  readonly lateKeys = new Set<string>();
+  readonly temporaryFiles: TemporaryFiles;
   /** Set by a `SimVolume`. */
   freeBytes = (): number => Number.POSITIVE_INFINITY;
   /** Called after a key is created. */
@@ -38,7 +43,9 @@ export class SimBucket {
   /** Called when a deleted key is created again with different bytes. */
   onReuse: (key: string, bytes: Uint8Array) => void = () => {};
 
-  constructor(private readonly world: World) {}
+  constructor(private readonly world: World) {
+    this.temporaryFiles = new TemporaryFiles(world);
+  }
 
   keys(): readonly string[] {
     this.#sortedKeys ??= [...this.#objects.keys()].sort();
@@ -58,7 +65,7 @@ export class SimBucket {
     return this.rejectedPrefix !== null && key.startsWith(this.rejectedPrefix);
   }
 
-  create(key: string, bytes: Uint8Array): "created" | "exists" {
+  create(key: string, bytes: Uint8Array, isLate = false): "created" | "exists" {
     checkObjectKey("create", key);
     if (!this.hasSpaceFor(bytes.length)) {
       this.world.trace.count("fault store full");
@@ -78,6 +85,8 @@ export class SimBucket {
     // A delayed request arrived after its caller had timed out and the key had been deleted.
     if (before !== undefined) this.world.trace.count(`fault store ${key.split("/")[1]} created late, after its delete`);
     this.#created.set(key, checksum);
+    if (isLate) this.lateKeys.add(key);
+    else this.lateKeys.delete(key);
     this.#objects.set(key, { bytes: bytes.slice(), modifiedMs: Math.floor(WALL_ORIGIN_MS + this.world.nowMs) });
     this.#sortedKeys = null;
     this.onCreate(key, bytes);
@@ -120,6 +129,7 @@ export class SimBucket {
   delete(keys: readonly string[], isRejected: (key: string) => boolean): readonly DeleteOutcome[] {
     checkDeleteKeys(keys);
     return keys.map((key): DeleteOutcome => {
+      if (this.refusesDeletes) return { key, deleted: false, code: "AccessDenied", message: "the policy allows no deletes" };
       if (isRejected(key)) {
         this.world.trace.count("fault store delete rejected");
         return { key, deleted: false, code: "SlowDown", message: "reduce your request rate" };

@@ -75,6 +75,11 @@ export class SimDatabase {
     this.onLost();
   }
 
+  /** Returns every page, including the free ones. */
+  serialize(): Uint8Array {
+    return this.#connection.serialize();
+  }
+
   nowMs(): number {
     return Math.floor(WALL_ORIGIN_MS + this.world.nowMs + this.offsetMs);
   }

@@ -5,14 +5,24 @@ import type { DeleteOutcome, Digest, ListPage } from "../../../src/io/storage/ob
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import type { FileStore } from "../../../src/services/export/file-service.ts";
 import { type FileRow, readParquetRows, readRows } from "../model/file-rows.ts";
+import type { World } from "../world/world.ts";
 import type { ServiceLink } from "./service-link.ts";
+import { TemporaryFiles } from "./temporary-files.ts";
 
 export class SimFileRoot {
   readonly files = new Map<string, Uint8Array>();
+  /** The keys whose last create arrived after its caller had given up. */
+  readonly lateKeys = new Set<string>();
+  readonly temporaryFiles: TemporaryFiles;
+  refusesDeletes = false;
   /** Called after a file of records is created. */
   onCreate: (key: string, rows: readonly FileRow[]) => void = () => {};
   /** Called before a file is deleted. */
   onDelete: (key: string) => void = () => {};
+
+  constructor(world: World) {
+    this.temporaryFiles = new TemporaryFiles(world);
+  }
 }
 
 export class SimFileStore implements FileStore {
@@ -30,12 +40,16 @@ export class SimFileStore implements FileStore {
   }
 
   create(key: string, bytes: Uint8Array, onCreate = () => {}): Promise<"created" | "exists"> {
-    return this.link.call(`create ${key}`, "write", () => {
-      if (this.root.files.has(key)) return "exists";
-      this.root.files.set(key, bytes);
+    const { root, link } = this;
+    const create = (isLate: boolean): "created" | "exists" => {
+      if (root.files.has(key)) return "exists";
+      root.files.set(key, bytes);
+      if (isLate) root.lateKeys.add(key);
+      else root.lateKeys.delete(key);
       onCreate();
       return "created";
-    });
+    };
+    return root.temporaryFiles.during(link.process, key, bytes, () => link.call(`create ${key}`, "write", create));
   }
 
   replace(key: string, bytes: Uint8Array): Promise<void> {
@@ -60,11 +74,16 @@ export class SimFileStore implements FileStore {
 
   delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
     return this.link.call(`delete ${keys[0]}`, "write", () =>
-      keys.map((key) => {
+      keys.map((key): DeleteOutcome => {
+        if (this.root.refusesDeletes) return { key, deleted: false, code: "AccessDenied", message: "the policy allows no deletes" };
         this.root.onDelete(key);
         this.root.files.delete(key);
         return { key, deleted: true };
       }),
     );
+  }
+
+  removeAbandoned(): Promise<void> {
+    return this.root.temporaryFiles.removeThrough(this.link);
   }
 }

@@ -26,7 +26,9 @@ export class SimObjectStore implements ObjectStore {
     // Copy the bytes, because the caller may reuse its buffer after a response or a timeout.
     const sent = bytes.slice();
     this.#repeatLater(key, sent);
-    return this.link.call(`create ${key}`, "write", () => this.bucket.create(key, sent));
+    return this.bucket.temporaryFiles.during(this.link.process, key, sent, () =>
+      this.link.call(`create ${key}`, "write", (isLate) => this.bucket.create(key, sent, isLate)),
+    );
   }
 
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
@@ -62,11 +64,15 @@ export class SimObjectStore implements ObjectStore {
     });
   }
 
+  removeAbandoned(): Promise<void> {
+    return this.bucket.temporaryFiles.removeThrough(this.link);
+  }
+
   #repeatLater(key: string, sent: Uint8Array): void {
     const { prng, world } = this.link.service;
     if (!world.faultsOn || !prng.chance(DUPLICATE_CREATE_CHANCE)) return;
     world.scheduler.schedule(prng.fraction() * DUPLICATE_CREATE_MS_MAX, `create ${key} arrives again`, () => {
-      if (!this.bucket.hasSpaceFor(sent.length) || this.bucket.isRejected(key) || this.bucket.create(key, sent) === "exists") return;
+      if (!this.bucket.hasSpaceFor(sent.length) || this.bucket.isRejected(key) || this.bucket.create(key, sent, true) === "exists") return;
       world.trace.count("fault store duplicate create");
     });
   }

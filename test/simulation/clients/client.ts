@@ -20,6 +20,7 @@ import type { CommittedService, StreamService } from "../../../src/services/stre
 import type { SubscriptionService } from "../../../src/services/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/services/topics/topic-service.ts";
 import type { ServedResponse } from "../checkers/ownership-checker.ts";
+import type { ErasureCalls } from "../cluster/erasure-calls.ts";
 import type { ProducePipelined } from "../cluster/kafka-connection.ts";
 import type { TransactionCalls } from "../cluster/kafka-transactions.ts";
 import type { Prng } from "../world/prng.ts";
@@ -44,6 +45,7 @@ export interface Serving {
     readonly produce: ProducePipelined | null;
     readonly transactions: TransactionCalls | null;
     readonly committed: CommittedService | null;
+    readonly erasureCalls: ErasureCalls | null;
   };
 }
 

@@ -19,6 +19,7 @@ import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { COPY_PREFIX } from "../checkers/copy-checker.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
+import { ERASED_PREFIX } from "../scenario/erasure-options.ts";
 import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
 import { QUEUE_SOURCE } from "../scenario/queue-options.ts";
 import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
@@ -189,8 +190,8 @@ export class Requests {
       for (const item of response.value.items) {
         this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
         if (
-          ![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, COMPACTED_STREAM, KAFKA_STREAM, OUTBOX_PREFIX, COPY_PREFIX].some((prefix) =>
-            item.name.startsWith(prefix),
+          ![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, COMPACTED_STREAM, KAFKA_STREAM, OUTBOX_PREFIX, COPY_PREFIX, ERASED_PREFIX].some(
+            (prefix) => item.name.startsWith(prefix),
           )
         )
           found.add(item.name);

@@ -18,6 +18,7 @@ import type { SimDisk } from "../backends/sim-disk.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
+import type { ErasureCalls } from "./erasure-calls.ts";
 import type { ProducePipelined } from "./kafka-connection.ts";
 import type { TransactionCalls } from "./kafka-transactions.ts";
 import type { ServeSharedAppend } from "./shared-append-route.ts";
@@ -53,6 +54,8 @@ export interface BuiltNode {
   readonly produce: ProducePipelined | null;
   readonly transactions: TransactionCalls | null;
   readonly committed: CommittedService | null;
+  /** Null in a run without erasures. */
+  readonly erasureCalls: ErasureCalls | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */

@@ -48,7 +48,7 @@ export class Cluster implements Entrance {
   readonly store: SimService;
   readonly database: SimDatabase;
   readonly databaseService: SimService;
-  readonly fileRoot = new SimFileRoot();
+  readonly fileRoot: SimFileRoot;
   readonly fileService: SimService;
   readonly outboxTables = new SimOutboxTables(() => this.database.nowMs());
   readonly outboxService: SimService;
@@ -72,6 +72,8 @@ export class Cluster implements Entrance {
     this.#prng = world.prng.branch("entrance");
     this.#spareCount = options.nodeCount - 1;
     this.bucket = new SimBucket(world);
+    this.fileRoot = new SimFileRoot(world);
+    for (const { temporaryFiles } of [this.bucket, this.fileRoot]) temporaryFiles.isEnabled = options.hasTemporaryFiles === true;
     this.store = new SimService(world, "store", options.store, "storage_failed");
     this.database = new SimDatabase(world, options.cluster?.database);
     this.databaseService = new SimService(world, "database", options.database, "database_failed");
@@ -145,6 +147,8 @@ export class Cluster implements Entrance {
     }
     this.peers.cutHosts.clear();
     this.bucket.isFull = false;
+    this.bucket.refusesDeletes = false;
+    this.fileRoot.refusesDeletes = false;
     if (this.volume !== null) this.volume.takenBytes = 0;
     for (const node of this.nodes) {
       node.disk.isFull = false;

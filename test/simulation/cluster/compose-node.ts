@@ -22,11 +22,13 @@ import { SimObjectStore } from "../backends/sim-object-store.ts";
 import { SimOutbox } from "../backends/sim-outbox.ts";
 import { SimRangeWal } from "../backends/sim-range-wal.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";
+import { openSimSqlWal } from "../backends/sim-sql-wal.ts";
 import { hasFastFailover } from "../scenario/cluster-options.ts";
 import { type SimulationOptions, walKindOf } from "../scenario/options.ts";
 import { SimClock } from "../world/sim-clock.ts";
 import type { BuiltNode, NodeAdmin, NodeEnvironment } from "./build-node.ts";
 import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
+import { type ErasureCalls, openErasureCalls } from "./erasure-calls.ts";
 import { hastenSnapshots, hastenStateSnapshots } from "./hasten-snapshots.ts";
 import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { connectTransactions } from "./kafka-transactions.ts";
@@ -109,6 +111,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
     let sharedAppend: ServeSharedAppend | null = null;
+    let erasureCalls: ErasureCalls | null = null;
     let produce: ProducePipelined | null = null;
 
     /** True if other nodes have fenced this one, or if another incarnation with the same node id may be alive. */
@@ -117,7 +120,8 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       if (isPicoError(error, "locked")) return true;
       if (options.cluster === null) return false;
       // A skip of the database's clock lets the log be truncated past a paused node, which then stops to load the snapshot.
-      const skipsTime = options.payloads !== null || options.outputs !== undefined || options.sleepers?.hasPayloads === true;
+      const hasPayloads = options.payloads !== null || (options.sleepers ?? options.erasures)?.hasPayloads === true;
+      const skipsTime = hasPayloads || options.outputs !== undefined;
       if (skipsTime && isPicoError(error, "fenced_node") && error.details.first !== undefined) return true;
       const self = core?.metadata.registration ?? null;
       if (!isPicoError(error, "fenced_node") || self === null) return false;
@@ -131,13 +135,17 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     };
 
     const start = async (): Promise<void> => {
-      const opened = await openWal(options, environment, store, random, space);
+      const opened =
+        options.hasSqlWal === true && walKindOf(options, nodeId) === "object"
+          ? openSimSqlWal(cluster.bucket, new ServiceLink(cluster.databaseService, process, nodeId), CLUSTER_ID)
+          : await openWal(options, environment, store, random, space);
       await space.refresh();
       const components: NodeDeps = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
       core = await NodeCore.open(substitutes.components?.(components) ?? components);
       substitutes.core?.(core, components);
       shortage?.start(core.coordinators);
       sharedAppend = openSharedAppend(core, clock, environment);
+      if (options.erasures !== undefined) erasureCalls = openErasureCalls(core, clock);
       if (cluster.segmentObservers !== null) watchSegments(core, environment, cluster.segmentObservers);
       void core.failed.then((error) => stopped.resolve({ error }));
       const pico = options.cluster === null ? null : addressOf(nodeId);
@@ -180,6 +188,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       },
       get committed() {
         return core?.committed ?? null;
+      },
+      get erasureCalls() {
+        return erasureCalls;
       },
       // Single-node runs bypass the router.
       get router() {

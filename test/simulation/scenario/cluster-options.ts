@@ -105,7 +105,7 @@ function drawFastFailover(prng: Prng, nodeCount: number): Pick<ClusterOptions, "
   };
 }
 
-/** The simulator has no WAL in the database. A WAL in the bucket is the harder case, because a node can lose the one and keep the other. */
+/** It needs a WAL that peers can read. One in the bucket is the harder case, because a node can lose it and keep the database. */
 export function hasFastFailover({ cluster }: SimulationOptions, nodeId: number): boolean {
   if (cluster?.database !== "postgres" || cluster.failoverTimeoutMs > FAILOVER_TIMEOUT_MS_DEFAULT) return false;
   return cluster.walKinds[nodeId - 1] === "object" && cluster.wantsFastFailover[nodeId - 1] === true;

@@ -1,4 +1,4 @@
-/** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox, copies and notices from those that the model of plain streams follows. */
+/** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox, copies, erasures and notices from those that the model of plain streams follows. */
 
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { isLossNotice } from "../../../src/metadata/state/losses.ts";
@@ -13,6 +13,7 @@ import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { COPY_PREFIX } from "../checkers/copy-checker.ts";
+import { ERASED_PREFIX } from "./erasure-options.ts";
 import { OUTPUT_SOURCE } from "./output-options.ts";
 import { FAMILY_PREFIX, QUEUE_SOURCE, STEP_QUEUE_PREFIX } from "./queue-options.ts";
 import { SLEEPER_FORK_PREFIX } from "./sleeper-options.ts";
@@ -50,6 +51,7 @@ export function isHiddenStream(name: string): boolean {
     KAFKA_STREAM,
     OUTBOX_PREFIX,
     COPY_PREFIX,
+    ERASED_PREFIX,
     ABORTED_PAGES_PREFIX,
     ...COORDINATOR_STREAMS,
   ].some((prefix) => name.startsWith(prefix));

@@ -285,6 +285,28 @@ const CLUSTER_KINDS: readonly string[] = [
   "fault webhook response lost",
 ];
 
+/** Runs with erasures need only these. */
+export const ERASURE_KINDS: readonly string[] = [
+  "erasure unreadable under faults",
+  "erasure gone under faults",
+  "erasure gone",
+  "erasure failing",
+  "read of an erased stream with gaps",
+  "snapshots of an erased table read",
+  "erased payload not found",
+  "erased topic split",
+  "erased topic merged",
+  "marked transaction committed",
+  "marked transaction aborted",
+  "command clean_streams",
+  "command merge_objects",
+  "backup in progress",
+  "store refuses deletes",
+  "temporary file abandoned",
+  "crash kill",
+  "crash power_loss",
+];
+
 /** The number of seeds from which a missing kind fails the suite. */
 export function seedsForAllKinds(isCluster: boolean): number {
   return isCluster ? 300 : 200;

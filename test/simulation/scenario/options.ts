@@ -9,6 +9,7 @@ import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fa
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
+import type { ErasureOptions } from "./erasure-options.ts";
 import type { FileOptions } from "./file-options.ts";
 import type { GroupOptions } from "./group-options.ts";
 import type { MemoryOptions } from "./memory-options.ts";
@@ -61,7 +62,13 @@ export interface SimulationOptions {
   readonly payloads: PayloadOptions | null;
   /** Null for a run that exports no files. */
   readonly files: FileOptions | null;
+  /** Absent for a run without erasures. */
+  readonly erasures?: ErasureOptions;
   readonly walKind: WalKind;
+  /** Whether the WALs of the kind `object` are in the database instead of the bucket. @default false */
+  readonly hasSqlWal?: boolean;
+  /** Whether the bucket and the store of files are directories, in which a crash can leave temporary files. @default false */
+  readonly hasTemporaryFiles?: boolean;
   /** The size of the one file system that holds a lone node's WAL and objects. Absent if space has no limit. */
   readonly volumeBytes?: number;
   /** The faults end after this many client requests and at least `crashesMin` crashes. */

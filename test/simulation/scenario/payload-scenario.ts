@@ -45,7 +45,7 @@ export class PayloadScenario {
   createActors(): readonly Actor[] {
     const shared = this.#shared;
     const uploaders = Array.from({ length: shared.options.uploaders }, (_, at) => new Uploader(shared, `uploader ${at}`));
-    return [this.#keeper, new HourSkipper(shared, this.deps.cluster.database), ...uploaders];
+    return [this.#keeper, new HourSkipper(shared.stage, shared.options.skipEveryMs, this.deps.cluster.database), ...uploaders];
   }
 
   /** Checks that sweeps remove the abandoned uploads and nothing that is read, and everything once the streams are deleted. */

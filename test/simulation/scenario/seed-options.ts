@@ -2,6 +2,7 @@
 
 import { drawClusterOptions } from "./cluster-options.ts";
 import { withCompaction } from "./compaction-options.ts";
+import { withErasures } from "./erasure-options.ts";
 import { withFiles } from "./file-options.ts";
 import { withVolume } from "./full-volume.ts";
 import { withGroups } from "./group-options.ts";
@@ -77,10 +78,13 @@ export interface RunKind {
   readonly hasChildren?: boolean;
   readonly hasOutputs?: boolean;
   readonly hasSleepers?: boolean;
+  /** Such a run takes as long as several others, so it has no share of the seeds. */
+  readonly hasErasures?: boolean;
   readonly isShortOfMemory?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
+  if (kind.hasErasures === true) return { ...withErasures(drawWithFeature(seed, "plain", kind.isCluster, {})), ...fixed };
   // A seed that is not a number has no share.
   const [share, files] = SHARES[Number(seed) % SHARES.length] ?? ["plain"];
   const feature = chooseFeature(share, kind);

@@ -4,11 +4,13 @@
  */
 
 import { MERGE_SETTINGS } from "../../../src/engine/merging/settings.ts";
+import { NO_DISK_FAULTS } from "../backends/disk-fault-profile.ts";
 import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
 import { withCompaction } from "../scenario/compaction-options.ts";
+import { ERASED_SOURCE, ERASED_STREAM, ERASED_TOPIC, type ErasureOptions, withErasures } from "../scenario/erasure-options.ts";
 import { type FileOptions, withFiles } from "../scenario/file-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
@@ -26,6 +28,7 @@ import { commitAnywhere } from "./commit-anywhere.ts";
 import { keepOldValues } from "./compaction-faults.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
+import { keepReadAhead, keepRecycledWalFiles, keepStrayTableFiles, keepTemporaryFiles } from "./erasure-faults.ts";
 import { cancelFirstChild, forgetCalls, repeatEndings, skipGate, trimBeforeEnding } from "./family-faults.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";
@@ -104,6 +107,8 @@ export interface Variant {
   readonly hasCompaction?: boolean;
   /** Set if the fault only shows when files are exported. Holds the options of the export that all seeds share. */
   readonly files?: Partial<FileOptions>;
+  /** Set if the fault only shows in an erasure. Holds the options of the erasures, and of the run, that all seeds share. */
+  readonly erasures?: { readonly erasures: Partial<ErasureOptions>; readonly options: Partial<SimulationOptions> };
   /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
@@ -181,6 +186,29 @@ const WRONG_FENCES: ClusterConditions = {
     wantsFastFailover: Array.from({ length: NODES_MAX }, () => true),
     hintLieChance: 0.5,
   },
+};
+
+/** A short run in which nothing holds an erasure up. */
+const QUICK_ERASURES: Partial<ErasureOptions> = {
+  eraseEveryMs: 10_000,
+  phaseMs: 30_000,
+  hasPayloads: false,
+  backupEveryMs: null,
+  refusalEveryMs: null,
+};
+
+/** A node that keeps running, so that it keeps its caches and its WAL files. */
+const CALM: Partial<SimulationOptions> = {
+  crashesMin: 0,
+  crashEveryMs: 600_000,
+  pauseEveryMs: null,
+  stopEveryMs: null,
+  storeOutageEveryMs: null,
+  databaseOutageEveryMs: null,
+  fillEveryMs: null,
+  store: NO_FAULTS,
+  database: NO_FAULTS,
+  disk: NO_DISK_FAULTS,
 };
 
 /** One elastic topic that keeps its records and is reshaped all the time. */
@@ -947,6 +975,37 @@ export const VARIANTS: readonly Variant[] = [
     files: { tableChance: 0, offChance: 0, store: { ...NO_FAULTS, rejectChance: 0.9 } },
     install: dropUnexported,
   },
+  {
+    name: "erasure-keeps-read-ahead",
+    fault: "a queue delivers an erased job that it had read ahead",
+    factory: composeNodeFactory(),
+    erasures: { erasures: { ...QUICK_ERASURES, names: [ERASED_SOURCE], thinkMs: 300 }, options: CALM },
+    install: keepReadAhead,
+  },
+  {
+    name: "erasure-keeps-recycled-wal",
+    fault: "the local WAL reuses files that have erased records",
+    factory: composeNodeFactory(),
+    erasures: { erasures: { ...QUICK_ERASURES, names: [ERASED_STREAM] }, options: { ...CALM, walKind: "local" } },
+    install: keepRecycledWalFiles,
+  },
+  {
+    name: "erasure-keeps-stray-files",
+    fault: "a table keeps the files that no snapshot names",
+    factory: composeNodeFactory(),
+    erasures: { erasures: { ...QUICK_ERASURES, names: [ERASED_TOPIC], refusalEveryMs: 3000, phaseMs: 60_000 }, options: CALM },
+    install: keepStrayTableFiles,
+  },
+  {
+    name: "erasure-keeps-temporary-files",
+    fault: "the temporary files that crashes have left are not removed",
+    factory: composeNodeFactory(),
+    erasures: {
+      erasures: { ...QUICK_ERASURES, names: [ERASED_STREAM], keyCount: 2, thinkMs: 100 },
+      options: { ...CALM, walKind: "object", hasTemporaryFiles: true, crashesMin: 10, crashEveryMs: 500 },
+    },
+    install: keepTemporaryFiles,
+  },
 ];
 
 /** Draws the options of a run that should catch `variant`. */
@@ -954,6 +1013,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const { cluster, topics, groups, subscriptions } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
+  if (variant.erasures !== undefined) return { ...withErasures(options, variant.erasures.erasures), ...variant.erasures.options };
   if (variant.queues !== undefined)
     return withQueues(options, { hasGroup: false, sideQueues: 0, fairness: "off", pausesKeys: false, ...variant.queues });
   if (variant.sleepers !== undefined) return withSleepers(options, variant.sleepers);

@@ -1,15 +1,15 @@
 /** Steps the database's clock forward by up to two hours, so that periods end during a run. */
 import { PAYLOAD_PERIOD_MS } from "../../../../src/metadata/state/payload-scope.ts";
 import type { SimDatabase } from "../../backends/sim-database.ts";
-import { Actor } from "../../clients/stage.ts";
-import type { PayloadStage } from "./payload-stage.ts";
+import { Actor, type Stage } from "../../clients/stage.ts";
 
 export class HourSkipper extends Actor {
   constructor(
-    { stage, options }: PayloadStage,
+    stage: Stage,
+    everyMs: number,
     private readonly database: SimDatabase,
   ) {
-    super(stage, "hour skipper", options.skipEveryMs);
+    super(stage, "hour skipper", everyMs);
   }
 
   protected async act(): Promise<void> {

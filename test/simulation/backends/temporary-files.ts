@@ -1,0 +1,29 @@
+/** A store in a directory writes each file under a temporary name first. A process that dies during a create leaves that file behind. */
+import type { SimProcess } from "../world/process.ts";
+import type { World } from "../world/world.ts";
+import type { ServiceLink } from "./service-link.ts";
+
+export class TemporaryFiles {
+  /** False for a store that is a real bucket. */
+  isEnabled = false;
+  abandoned: { readonly key: string; readonly bytes: Uint8Array }[] = [];
+
+  constructor(private readonly world: World) {}
+
+  /** Runs a create. Its file is abandoned if the process dies before it settles. */
+  during<T>(process: SimProcess, key: string, bytes: Uint8Array, create: () => Promise<T>): Promise<T> {
+    if (!this.isEnabled) return create();
+    const forget = process.onDeath(() => {
+      this.abandoned.push({ key, bytes });
+      this.world.trace.count("temporary file abandoned");
+    });
+    return create().finally(forget);
+  }
+
+  async removeThrough(link: ServiceLink): Promise<void> {
+    if (!this.isEnabled) return;
+    await link.call("remove temporary files", "write", () => {
+      this.abandoned = [];
+    });
+  }
+}

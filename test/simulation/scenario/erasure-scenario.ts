@@ -1,0 +1,132 @@
+/** The part of a run that concerns erasures: their actors, and the checks after the faults have ended. */
+import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
+import { tableExportOf } from "../../../src/metadata/apply/table-scope.ts";
+import type { Command } from "../../../src/metadata/commands/command.ts";
+import { PAYLOAD_PERIOD_MS } from "../../../src/metadata/state/payload-scope.ts";
+import { BackupTaker, DeleteRefuser } from "../actors/erasures/delete-blockers.ts";
+import { ErasedJobWorker } from "../actors/erasures/erased-job-worker.ts";
+import { ErasedStreamKeeper } from "../actors/erasures/erased-stream-keeper.ts";
+import { ErasedStreamReader } from "../actors/erasures/erased-stream-reader.ts";
+import type { ErasureStage } from "../actors/erasures/erasure-stage.ts";
+import { KeyEraser } from "../actors/erasures/key-eraser.ts";
+import { MarkedWriter } from "../actors/erasures/marked-writer.ts";
+import { HourSkipper } from "../actors/payloads/hour-skipper.ts";
+import { ErasedBytesChecker } from "../checkers/erased-bytes-checker.ts";
+import { ErasedReadChecker } from "../checkers/erased-read-checker.ts";
+import { ErasedTableChecker } from "../checkers/erased-table-checker.ts";
+import type { Actor } from "../clients/stage.ts";
+import { describeRecord, ErasureModel } from "../model/erasures/erasure-model.ts";
+import { ERASED_FORK, ERASED_SOURCE, ERASED_STREAM, type ErasureOptions } from "./erasure-options.ts";
+import type { TopicScenarioDeps } from "./topic-scenario.ts";
+
+const SKIP_EVERY_MS = 30_000;
+const POLL_MS = 10_000;
+const FAILED_REQUESTS_MAX = 20;
+const REQUEST_TIMEOUT_MS = 300_000;
+
+export class ErasureScenario {
+  readonly #shared: ErasureStage;
+  readonly #reader: ErasedStreamReader;
+  readonly #worker: ErasedJobWorker;
+  readonly #erasers: readonly KeyEraser[];
+
+  constructor({ stage, cluster, client, checker: log }: TopicScenarioDeps, options: ErasureOptions) {
+    const { world } = stage;
+    const model = new ErasureModel(world);
+    const reads = new ErasedReadChecker(world, model);
+    const tables = new ErasedTableChecker(world, cluster.fileRoot, model, reads);
+    const bytes = new ErasedBytesChecker(world, cluster, model);
+    this.#shared = { stage, cluster, client, log, options, model, reads, tables, bytes, createdNames: [] };
+    this.#reader = new ErasedStreamReader(this.#shared, "reader of erased streams");
+    this.#worker = new ErasedJobWorker(this.#shared);
+    this.#erasers = options.names.map((name) => new KeyEraser(this.#shared, name, () => this.#readInEveryWay(name)));
+    // The payloads that must stay are downloaded at the end.
+    log.store.onPayloadDelete = () => {};
+  }
+
+  createActors(): readonly Actor[] {
+    const shared = this.#shared;
+    const { backupEveryMs, refusalEveryMs, hasPayloads } = shared.options;
+    const writers = [0, 1].map((at) => new MarkedWriter(shared, `marked writer ${at}`));
+    const actors: Actor[] = [new ErasedStreamKeeper(shared), ...writers, this.#reader, this.#worker, ...this.#erasers];
+    if (backupEveryMs !== null) actors.push(new BackupTaker(shared, backupEveryMs));
+    if (refusalEveryMs !== null) actors.push(new DeleteRefuser(shared, refusalEveryMs));
+    if (hasPayloads) actors.push(new HourSkipper(shared.stage, SKIP_EVERY_MS, shared.cluster.database));
+    return actors;
+  }
+
+  /** Only the log shows when a request whose response was lost has started its erasure. */
+  noteApplied(command: Command): void {
+    if (command.type !== "start_erasure" && command.type !== "finish_erasure_stage") return;
+    const { log, model, stage } = this.#shared;
+    const name = (log.state.topics.byId(command.scopeId) ?? log.state.streamById(command.scopeId))?.name ?? "";
+    const keyCount = tableExportOf(log.state, command.scopeId)?.erasure?.keyCount ?? 0;
+    model.requestWith(name, keyCount).startedMs ??= stage.world.nowMs;
+    this.#erasers.find(({ streamName }) => streamName === name)?.wake();
+  }
+
+  /** Checks that every erasure ends, as does one more for each stream, and that no late copy stays. */
+  async drain(): Promise<void> {
+    const { options, createdNames } = this.#shared;
+    await Promise.all(this.#erasers.map((eraser) => this.#finish(eraser)));
+    if (createdNames.includes(ERASED_SOURCE)) await this.#worker.drain();
+    for (const name of options.tableNames) if (createdNames.includes(name)) await this.#checkTable(name);
+    // A skip of the database's clock cuts short the wait for late creates.
+    if (!options.hasPayloads) await this.#awaitLateCopies();
+  }
+
+  async readBack(): Promise<void> {
+    const { stage, createdNames, bytes, reads } = this.#shared;
+    for (const name of createdNames) {
+      const kept = (await this.#reader.readWhole(name)).filter((record) => reads.mustStay(record));
+      bytes.checkFinds(kept);
+      for (const record of kept.filter(({ payloadPath }) => payloadPath !== null)) {
+        stage.world.check(await this.#reader.download(record), () => `the payload of ${describeRecord(record)} is lost`);
+      }
+    }
+  }
+
+  async #finish(eraser: KeyEraser): Promise<void> {
+    const { options, cluster } = this.#shared;
+    // The tickets of recent payloads must expire first.
+    if (options.hasPayloads) cluster.database.stepClock(3 * PAYLOAD_PERIOD_MS);
+    await eraser.awaitGone();
+    await eraser.start();
+    await eraser.awaitGone();
+  }
+
+  async #readInEveryWay(name: string): Promise<void> {
+    const hasFork = name === ERASED_STREAM && this.#shared.createdNames.includes(ERASED_FORK);
+    await Promise.all([
+      this.#reader.readInEveryWay(name),
+      hasFork && this.#reader.readInEveryWay(ERASED_FORK),
+      name === ERASED_SOURCE && this.#worker.listAndWork(),
+    ]);
+  }
+
+  async #checkTable(name: string): Promise<void> {
+    const { client, stage, tables } = this.#shared;
+    const { signal } = new AbortController();
+    for (let failures = 0; failures < FAILED_REQUESTS_MAX; failures++) {
+      const response = await client.ask(
+        "load erased table",
+        { name: "", detail: name },
+        (_service, _topics, { files }) => files.flush(name, signal).then(() => files.loadTable(name, signal)),
+        REQUEST_TIMEOUT_MS,
+      );
+      if (response.kind === "value") return tables.checkWhole(name, response.value?.json ?? null);
+      await stage.world.scheduler.sleep(POLL_MS, "ask again");
+    }
+    throw stage.world.failed(`the table of ${name} cannot be flushed, though all faults have ended`);
+  }
+
+  async #awaitLateCopies(): Promise<void> {
+    const { stage, bytes } = this.#shared;
+    const { world } = stage;
+    const endMs = world.nowMs + 3 * LATE_WRITE_MS;
+    for (let copy = bytes.findAnyCopy(); copy !== null; copy = bytes.findAnyCopy()) {
+      world.check(world.nowMs < endMs, () => `${copy}, and nothing deletes this late copy`);
+      await world.scheduler.sleep(LATE_WRITE_MS / 8, "late copies are deleted");
+    }
+  }
+}
