@@ -34,7 +34,7 @@ export const ERASE_COMMAND: CommandDetails = {
     { ...defineCallFlag("--key", "KEY", "erase the records with this key; can be repeated", null), short: "-k", isRepeatable: true },
     { ...defineCallFlag("--file", "PATH", "take keys from this file, one on each line; - is stdin", null), isRepeatable: true },
     defineCallFlag("--base64", null, "all keys are in base64, as pico read --json shows binary ones", null),
-    defineCallFlag("--until", ERASURE_MILESTONES.join("|"), "the milestone to wait for", "gone"),
+    defineCallFlag("--until", ERASURE_MILESTONES.join("|"), `the milestone to wait for: ${ERASURE_MILESTONES.join(", ")}`, "gone"),
     defineCallFlag("--yes", null, "do not ask on a terminal", null),
   ],
   isClient: true,
