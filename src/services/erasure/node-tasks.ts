@@ -11,9 +11,9 @@ import { sameRegistration } from "../../domain/identity/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { ErasureStage } from "../../metadata/commands/erasure-commands.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import type { ErasureStage } from "../../metadata/state/erasure.ts";
 import { type RunningErasure, stageNameOf } from "./stage.ts";
 
 export const CONFIRMED_STAGES: readonly ErasureStage[] = ["readers", "records", "store"];

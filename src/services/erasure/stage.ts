@@ -1,8 +1,9 @@
 /** What the eraser and the work of each stage share. */
 
 import { sameRegistration } from "../../domain/identity/registration.ts";
+import type { ErasureStage } from "../../metadata/commands/erasure-commands.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import type { Erasure, ErasureStage } from "../../metadata/state/erasure.ts";
+import type { Erasure } from "../../metadata/state/erasure.ts";
 import type { View } from "../../metadata/state/view.ts";
 
 export interface RunningErasure {

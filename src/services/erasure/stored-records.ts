@@ -4,9 +4,9 @@ import type { RecordSelection } from "../../engine/merging/erasing.ts";
 import { retainedRangeOf } from "../../engine/objects/retained-range.ts";
 import type { OffsetRange } from "../../engine/objects/writer.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
+import type { ErasureEnd, ErasureTarget } from "../../metadata/commands/erasure-commands.ts";
 import { isCompacted } from "../../metadata/commands/stream-options.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
-import type { ErasureEnd, ErasureTarget } from "../../metadata/state/erasure.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { queuesOf } from "../queues/definitions/directory.ts";
 

@@ -296,6 +296,15 @@ const golden: readonly (readonly [Command, string])[] = [
     { type: "create_topic_with_options", name: "/", contentType: "t", retention: null, scaling: null, segments: [], options: { c: true } },
     "7a012f0174000000" + "01016302",
   ],
+  [
+    { type: "start_erasure", scopeId: 7, target: { salt: "s", digests: ["d"], ends: [{ streamId: 7, segmentId: 1, endOffset: 128 }] } },
+    "e607" + "0173" + "010164" + "0107018001",
+  ],
+  [{ type: "confirm_erasure_stage", scopeId: 7, erasureId: 9, stage: "readers" }, "e7070902"],
+  [{ type: "report_erasure", scopeId: 7, erasureId: 9, stage: "table", note: "n", isFailing: true }, "e8070903016e01"],
+  [{ type: "finish_erasure_stage", scopeId: 7, erasureId: 9, stage: "store" }, "e9070905"],
+  [{ type: "advance_erasure", scopeId: 7, erasureId: 9, stage: "records", searchedBelowIndex: 128, recordCount: 3 }, "ea070901800103"],
+  [{ type: "lower_erasure_ends", scopeId: 7, erasureId: 9, stage: "payloads", ends: [{ streamId: 7, endOffset: 5 }] }, "eb070904010705"],
 ];
 
 function payloadOf(commands: readonly Command[]): Uint8Array {
@@ -376,7 +385,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [196],
     [197],
     [198],
-    [180, 181, 182, 183, 184, 199],
+    [180, 181, 182, 183, 184, 199, 230, 231, 232, 233, 234, 235],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

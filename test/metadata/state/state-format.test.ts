@@ -154,7 +154,7 @@ for (const [key, row, bytes] of golden) {
 
   test(`a ${row.kind} row of a newer version is incompatible`, () => {
     const value = encodeRowValue(row);
-    value[0] = row.kind === "stream" ? 7 : row.kind === "counters" ? 4 : 2;
+    value[0] = row.kind === "stream" ? 8 : row.kind === "counters" ? 4 : 2;
     expect(codeOf(() => decodeRow(key, value))).toBe("incompatible");
   });
 }

@@ -176,6 +176,7 @@ function coreStats(core: NodeCore): CoreStats {
     subscriptions: core.subscriptions.stats,
     payloads: core.payloads.stats,
     payloadSweeps: sweeper.stats,
+    erasures: core.eraser.stats,
     hotKeyCount: core.topics.hotKeys.count,
     reshapes: core.topics.worker.stats,
     appendRates: core.traffic,

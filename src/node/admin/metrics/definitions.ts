@@ -289,6 +289,11 @@ const PAYLOADS: readonly MetricDefinition[] = [
   ),
 ];
 
+const ERASURES: readonly MetricDefinition[] = [
+  coreGauge("pico_running_erasures", "Erasures in the cluster whose records are not gone yet", ({ erasures }) => erasures.runningCount),
+  coreGauge("pico_failing_erasures", "Erasures in the cluster whose last attempt failed", ({ erasures }) => erasures.failingCount),
+];
+
 const FILES: readonly MetricDefinition[] = [
   coreCounter("pico_exported_files_total", "Files that this node exported", ({ files }) => files.fileCount),
   coreCounter("pico_exported_file_bytes_total", "Bytes in the files that this node exported", ({ files }) => files.fileBytes),
@@ -573,6 +578,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...SUBSCRIPTIONS,
   ...FILES,
   ...PAYLOADS,
+  ...ERASURES,
   ...BALANCING,
   ...WAL,
   ...UPLOADS,

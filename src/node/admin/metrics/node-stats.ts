@@ -15,6 +15,7 @@ import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
 import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { MetadataStats } from "../../../metadata/metadata-log.ts";
 import type { ObjectStats } from "../../../metadata/state/view.ts";
+import type { ErasureStats } from "../../../services/erasure/eraser.ts";
 import type { ExportStats } from "../../../services/export/exporter.ts";
 import type { TableStats } from "../../../services/export/table-committer.ts";
 import type { BalanceStats } from "../../../services/ownership/balance/balancer.ts";
@@ -69,6 +70,7 @@ export interface CoreStats {
   readonly tables: TableStats;
   readonly payloads: PayloadStats;
   readonly payloadSweeps: SweepStats;
+  readonly erasures: ErasureStats;
   readonly hotKeyCount: number;
   readonly reshapes: Readonly<ReshapeStats>;
   /** This node's recent append rates. */

@@ -5,7 +5,7 @@
 import { keyMatcher } from "../../../domain/erased-keys.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
-import type { ErasureTarget } from "../../../metadata/state/erasure.ts";
+import type { ErasureTarget } from "../../../metadata/commands/erasure-commands.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import { fromDeadLetter, headerText, originOf } from "./record-headers.ts";

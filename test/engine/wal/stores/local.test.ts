@@ -641,3 +641,20 @@ test("two syncs overlap, and a third create waits for a free file", async () => 
   releases[0]?.();
   expect(await creates[0]).toBe("created");
 });
+
+test("after a renewal during writes, a trim leaves no old bytes in any file, recycled or not", async () => {
+  const { directory, wal } = await openAndBegin();
+  const hasSecret = () => [...directory.files.values()].some(({ cached }) => Buffer.from(cached).includes("secret"));
+  for (const number of range(1, 40)) await put(wal, number, "secret");
+  await wal.trim(OWNER, 40);
+  expect(hasSecret()).toBe(true);
+
+  await Promise.all([put(wal, 41, "secret"), put(wal, 42, "secret"), wal.renew(), put(wal, 43, "secret")]);
+  expect(await wal.hasOldFiles()).toBe(true);
+  await wal.trim(OWNER, 42);
+  for (const number of range(44, 60)) await put(wal, number);
+  await wal.trim(OWNER, 50);
+  expect(await wal.hasOldFiles()).toBe(false);
+  expect(hasSecret()).toBe(false);
+  expect((await readNumbers(wal)).slice(-10)).toEqual(range(51, 60));
+});

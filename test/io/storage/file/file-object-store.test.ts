@@ -71,6 +71,20 @@ describe("file object store", () => {
     expect(await temporaries()).toEqual([]);
   });
 
+  test("removes the temporary files that no writer can finish, and waits for those that may be as old as the caller says", async () => {
+    const nowMs = Date.now();
+    const clock = Object.create(systemClock, { nowMs: { value: () => nowMs } });
+    const opened = await FileObjectStore.open({ path: folder.path, clock, random: systemRandom });
+    for (const [name, ageMs] of Object.entries({ abandoned: 120_000, recent: 20_000 })) {
+      const path = join(folder.path, "~temporary", name);
+      await fs.writeFile(path, "bytes");
+      await fs.utimes(path, new Date(nowMs - ageMs), new Date(nowMs - ageMs));
+    }
+    expect(await opened.removeAbandoned(nowMs - 10_000)).toBe(false);
+    expect(await opened.removeAbandoned(nowMs - 30_000)).toBe(true);
+    expect(await temporaries()).toEqual(["recent"]);
+  });
+
   test("never lists temporary files, and open removes only the old ones", async () => {
     await store.create("a", bytesOf("x"));
     const [old, young] = ["old", "young"].map((name) => join(folder.path, "~temporary", name)) as [string, string];

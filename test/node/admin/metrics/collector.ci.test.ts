@@ -71,6 +71,7 @@ test("each background loop reports its last success", async () => {
     "balance",
     "cleaner",
     "compaction",
+    "erasure",
     "expiry",
     "failover",
     "fence_notice",
