@@ -13,6 +13,7 @@ import { firstOpenPeriod, windowOf } from "../../metadata/state/payload-scope.ts
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { findRewinds } from "../coordination/restore-check.ts";
 import type { PayloadSweeper } from "../payloads/sweeper.ts";
+import type { Queues } from "../queues/service/queues.ts";
 import { ObjectSearch, type ObjectSearchDeps } from "./object-search.ts";
 import {
   FINISHED,
@@ -33,6 +34,7 @@ export interface StagesDeps extends ObjectSearchDeps {
   readonly merging: Pick<MergeLoop, "runExclusively">;
   readonly gc: Pick<GarbageCollector, "isDeleted" | "failureOf">;
   readonly sweeper: Pick<PayloadSweeper, "sweepFrom">;
+  readonly queues: Pick<Queues, "removeErasedJobs">;
   /** While this returns true, the node is too short of memory to merge. */
   readonly isPostponed: () => boolean;
 }
@@ -99,10 +101,13 @@ export class ErasureStages {
     return search.isFinished ? FINISHED : { kind: "working", note: `data objects left to search: ${search.pendingCount}` };
   }
 
-  async #awaitReaders({ erasure }: RunningErasure): Promise<Progress> {
+  async #awaitReaders({ scopeId, erasure }: RunningErasure): Promise<Progress> {
     const node = findUnconfirmedNode(this.deps.metadata.view, erasure);
     if (node !== null) return waitingForNode(node, "drop its cached records");
-    return FINISHED;
+    // A queue recognizes an erased job by its missing record, so this follows the nodes' confirmations.
+    return (await this.deps.queues.removeErasedJobs(scopeId))
+      ? FINISHED
+      : { kind: "waiting", note: "cancelling the records' jobs in queues" };
   }
 
   /** The table's committer finishes this stage. */

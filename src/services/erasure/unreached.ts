@@ -6,7 +6,7 @@ import type { Erasure } from "../../metadata/state/erasure.ts";
 import { isTableProgress } from "../../metadata/state/file-export.ts";
 import { listKeptRemains } from "../../metadata/state/kept-remains.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { queuesOf } from "../queues/definitions/directory.ts";
+import { queuesAffectedBy } from "../queues/definitions/directory.ts";
 
 /** What the cluster keeps its data in. */
 export interface StorageSetup {
@@ -17,7 +17,7 @@ export interface StorageSetup {
 }
 
 /** It gives counts and no names, because the caller's token may not cover the other streams. */
-export function listUnreached(view: View, setup: StorageSetup, name: string, scopeId: number, erasure: Erasure): string[] {
+export function listUnreached(view: View, setup: StorageSetup, scopeId: number, erasure: Erasure): string[] {
   const entries = streamsOfScope(view, scopeId);
   const places: string[] = [];
   if (hasLiveSource(view, entries[0])) places.push("the records that this fork shares with its source; erase the source too");
@@ -26,8 +26,11 @@ export function listUnreached(view: View, setup: StorageSetup, name: string, sco
     ({ streamId, isDeleted }) => !ownIds.has(streamId) && !isDeleted,
   ).length;
   if (forkCount > 0) places.push(`the records that were appended to forks (${forkCount}), and their tables and files; erase each fork too`);
-  const queueCount = queuesOf(view, name).length;
-  if (queueCount > 0) places.push(`the keys, steps, results and dead letters that its queues (${queueCount}) have stored`);
+  const queueCount = queuesAffectedBy(view, scopeId, erasure).length;
+  if (queueCount > 0) {
+    places.push(`the keys, steps and results that its queues (${queueCount}) have stored, and their streams of dead letters`);
+    places.push("the queues' schedules, and their streams of finished jobs, if they have any; erase those streams too");
+  }
   if (entries.some(hasPlainFiles)) places.push("its exported Parquet or JSON Lines files; delete or rewrite them");
   if (listKeptRemains(view).length > 0) places.push("the WALs and orphans that are kept after a loss; pico admin gc lists them");
   const stoppedIds = stoppedNodesWithLocalWal(view);

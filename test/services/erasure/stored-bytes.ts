@@ -24,7 +24,7 @@ export function erase(node, name, ...keys) {
 
 export function statusOf(node, name) {
   const { view } = node.metadata;
-  return node.erasures.statusInView(name, view.topics.byName(name)?.topicId ?? view.streamByName(name).streamId);
+  return node.erasures.statusInView(view.topics.byName(name)?.topicId ?? view.streamByName(name).streamId);
 }
 
 export function erasureOf(node, name) {

@@ -45,7 +45,7 @@ export async function describeStream(
   const { settings, startOffset, transfer } = entry;
   const nodeId = view.ownerOf(entry)?.owner.name.nodeId ?? null;
   const topic = topicOf(view, entry);
-  const erasure = erasures.statusInView(topic?.name ?? entry.name, entry.segment?.topicId ?? streamId);
+  const erasure = erasures.statusInView(entry.segment?.topicId ?? streamId);
   return {
     name: entry.name,
     streamId,

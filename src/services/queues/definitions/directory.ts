@@ -6,9 +6,11 @@
  * - Options say whether a queue must run without a request, and which queues append dead letters to which streams.
  */
 
+import { streamsAffectedBy } from "../../../metadata/apply/erasure.ts";
 import { isThinnable } from "../../../metadata/apply/thinning.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { Erasure } from "../../../metadata/state/erasure.ts";
 import type { View } from "../../../metadata/state/view.ts";
 
 const TYPE_PREFIX = "application/json; source=";
@@ -59,6 +61,14 @@ export function isRecordedDeadLetterStream(view: View, queueId: number, streamId
 /** Returns the hidden streams of the queues that have this source. */
 export function queuesOf(view: View, source: string): readonly StreamEntry[] {
   return view.hiddenStreamsOfType(queueStreamType(source));
+}
+
+/** Returns the hidden streams of the queues whose sources can lose records in this erasure, which includes forks. */
+export function queuesAffectedBy(view: View, scopeId: number, erasure: Erasure): StreamEntry[] {
+  const sourceNameOf = ({ name, segment }: StreamEntry): string =>
+    segment === undefined ? name : (view.topics.byId(segment.topicId)?.name ?? name);
+  const sources = new Set(streamsAffectedBy(view, scopeId, erasure).map(sourceNameOf));
+  return [...sources].flatMap((source) => queuesOf(view, source));
 }
 
 export function canThin(view: View, source: StreamEntry): boolean {

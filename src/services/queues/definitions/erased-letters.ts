@@ -4,8 +4,11 @@
  */
 import { keyMatcher } from "../../../domain/erased-keys.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
+import { withForks } from "../../../metadata/apply/erasure.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { ErasureTarget } from "../../../metadata/commands/erasure-commands.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { Erasure } from "../../../metadata/state/erasure.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import { fromDeadLetter, headerText, originOf } from "./record-headers.ts";
@@ -39,12 +42,20 @@ function isErasedFromAncestor(view: View, source: string, letter: StoredRecord):
   while (fork !== null && offset < fork.offset) {
     const ancestor = view.streamById(fork.sourceId);
     if (ancestor === null) return false;
-    const target = tableExportOf(view, ancestor.segment?.topicId ?? ancestor.streamId)?.erasure?.target ?? null;
-    const endOffset = target?.ends.find(({ streamId }) => streamId === ancestor.streamId)?.endOffset ?? 0;
-    if (target !== null && offset < endOffset && hasErasedKey(target, letter)) return true;
+    for (const { target, sources } of erasuresReaching(view, ancestor)) {
+      const endOffset = [...(target?.ends ?? []), ...sources].find(({ streamId }) => streamId === ancestor.streamId)?.endOffset ?? 0;
+      if (target !== null && offset < endOffset && hasErasedKey(target, letter)) return true;
+    }
     fork = ancestor.fork;
   }
   return false;
+}
+
+/** Returns the erasures that may remove records of the stream. A deleted stream is erased together with any of its forks. */
+function erasuresReaching(view: View, stream: StreamEntry): Erasure[] {
+  if (stream.erased === undefined) return [];
+  const scopes = stream.isDeleted ? withForks(view, stream) : [tableExportOf(view, stream.segment?.topicId ?? stream.streamId)];
+  return scopes.flatMap((scope) => scope?.erasure ?? []);
 }
 
 function hasErasedKey(target: ErasureTarget, { key }: StoredRecord): boolean {

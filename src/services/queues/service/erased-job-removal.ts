@@ -3,13 +3,10 @@
  * carries out the erasure. The progress is only in memory, so another node searches again from the start.
  */
 import type { Clock } from "../../../lib/clock.ts";
-import { withForks } from "../../../metadata/apply/erasure.ts";
-import { streamsOfScope, tableExportOf } from "../../../metadata/apply/table-scope.ts";
+import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import type { View } from "../../../metadata/state/view.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import { queuesOf } from "../definitions/directory.ts";
+import { queuesAffectedBy } from "../definitions/directory.ts";
 import type { SearchProgress } from "../erasure/erased-jobs.ts";
 
 /** `removeSome` begins no further step after this long, so that its caller can turn to other work. */
@@ -44,7 +41,7 @@ export class ErasedJobRemoval {
     this.#searches.set(scopeId, search);
 
     const untilMs = clock.monotonicMs() + TURN_MS;
-    for (const { streamId: queueId } of queuesOfScope(metadata.view, scopeId, scope.name)) {
+    for (const { streamId: queueId } of queuesAffectedBy(metadata.view, scopeId, scope.erasure)) {
       for (let progress = search.queues.get(queueId) ?? null; progress !== "finished"; ) {
         if (clock.monotonicMs() >= untilMs) return false;
         // There is no response if the queue has been deleted.
@@ -67,10 +64,4 @@ export class ErasedJobRemoval {
       if (erasure?.id !== erasureId || erasure.stage !== "readers") this.#searches.delete(scopeId);
     }
   }
-}
-
-/** Returns the hidden streams of the queues that read the stream or topic, or any of its forks. */
-function queuesOfScope(view: View, scopeId: number, name: string): StreamEntry[] {
-  const forks = streamsOfScope(view, scopeId).flatMap((stream) => withForks(view, stream).filter((each) => each !== stream));
-  return [name, ...forks.map((fork) => fork.name)].flatMap((source) => queuesOf(view, source));
 }
