@@ -85,7 +85,7 @@ function replaceNarrowColumns(state: MetadataState, scopeId: number): void {
 }
 
 /** Unlike `streamsOfScope`, this also returns those of a deleted stream or topic. */
-function streamsInExport(view: View, scopeId: number): StreamEntry[] {
+export function streamsInExport(view: View, scopeId: number): StreamEntry[] {
   if (view.topics.byId(scopeId) !== null) return [...view.topics.segmentsOf(scopeId)];
   const entry = view.streamById(scopeId);
   return entry === null ? [] : [entry];

@@ -25,3 +25,11 @@ export function columnsOfBackfill({ columns = NO_COLUMNS, formerColumns = [], wi
     ];
   });
 }
+
+/** Returns the columns that keep every value of a table's file when its rows are copied. A stale file may have those of former columns. */
+export function columnsOfCopy(scope: TableExport, isStale: boolean): FileColumn[] {
+  const columns = columnsOfBackfill(scope);
+  const formerTypes = new Map(isStale ? scope.formerColumns?.map(({ id, type }) => [id, type]) : []);
+  for (const { id } of columns) formerTypes.delete(id);
+  return [...columns, ...Array.from(formerTypes, ([id, type]) => ({ id, type, name: `_${id}`, path: "" }))];
+}

@@ -28,6 +28,7 @@ import type { Misfits, TableCommand } from "../../metadata/commands/table-comman
 import { sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { erasureMark } from "../../metadata/state/erasure-mark.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import { backfillMark, type TableExport } from "../../metadata/state/table-export.ts";
@@ -103,7 +104,7 @@ interface EncodeOptions extends Pick<FileOptions, "format" | "endMs" | "bytesMax
   readonly recordBytesMax: number;
 }
 
-/** The stream has moved or been deleted, its export has changed, or it waits for a wider column. The view tells what to do instead. */
+/** The stream has moved or been deleted, its export has changed, records were erased, or it waits for a wider column. The view tells what to do instead. */
 export class Superseded extends Error {}
 
 export class FileWriter {
@@ -143,7 +144,7 @@ export class FileWriter {
       await this.#requireWideColumns(entry, file);
       const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : file.sizeBytes };
       await this.propose({ type: "plan_file", streamId, from, plan });
-      await this.#create(plan, file);
+      await this.#create(entry, plan, file);
     });
   }
 
@@ -162,7 +163,8 @@ export class FileWriter {
     }
     const table = findTable(metadata, store, scopeIdOf(entry));
     if (table === null) throw new Superseded();
-    return dataFileKey(table.directory.key, firstTimestampMs, `${entry.streamId}-${from}${backfillMark(table.backfill)}`, random);
+    const marks = backfillMark(table.backfill) + erasureMark(this.#exportOf(entry).erasure);
+    return dataFileKey(table.directory.key, firstTimestampMs, `${entry.streamId}-${from}${marks}`, random);
   }
 
   /** Makes sure that the file of an earlier plan exists. The stream's `end` is below the plan's if it has lost a part of its WAL. */
@@ -176,7 +178,7 @@ export class FileWriter {
     if (!exists) {
       return this.#encode(entry, from, plan.to, unlimited, async (file) => {
         await this.#requireWideColumns(entry, file);
-        await this.#create(plan, file);
+        await this.#create(entry, plan, file);
       });
     }
     const { misfits } = await this.#encode(entry, from, Math.min(end, plan.to), unlimited, (file) => this.#checkFound(plan, file));
@@ -230,8 +232,11 @@ export class FileWriter {
     if (!(await this.deps.metadata.propose(command).outcome).applied) throw new Superseded();
   }
 
-  async #create(plan: FilePlan, file: EncodedFile): Promise<void> {
-    const { store } = this.deps;
+  /** `entry` is the one by which the records were read. Throws `Superseded` if some may have been erased since, so that they are read again. */
+  async #create(entry: StreamEntry, plan: FilePlan, file: EncodedFile): Promise<void> {
+    const { metadata, store } = this.deps;
+    const current = metadata.view.streamById(entry.streamId);
+    if (current !== null && !Bun.deepEquals(current.erased, entry.erased)) throw new Superseded();
     if ((await createFile(store, plan.key, file)) === "created") {
       this.counts.files += 1;
       this.counts.bytes += file.sizeBytes;

@@ -7,10 +7,14 @@
  * ```
  */
 import { type Random, randomHex } from "../../../lib/random.ts";
+import { ERASURE_MARK_PATTERN } from "../../../metadata/state/erasure-mark.ts";
 import { DAY_MS, dateOf, IDENTITY_DIGITS, isDayDirectory, streamDirectory } from "../formats/paths.ts";
 
 export const TABLES_ROOT = "_iceberg";
 const NAME_RANDOM_BYTES = 8;
+const NAME_END = `(?:${ERASURE_MARK_PATTERN})?-[0-9a-f]{${2 * NAME_RANDOM_BYTES}}`;
+const DATA_FILE = new RegExp(`^/data/[\\d-]+/(?:\\d+-\\d+|merged)(?:-b\\d+)?${NAME_END}\\.parquet$`);
+const AVRO_FILE = new RegExp(`^/metadata/(?:manifest|snap)-\\d+${NAME_END}\\.avro$`);
 
 export function tableDirectory(streamName: string, clusterIdentity: string, tableId: number): string {
   return `${TABLES_ROOT}/${streamDirectory(streamName)}/${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${tableId}`;
@@ -39,6 +43,12 @@ export function dayOfDataFile(key: string): number {
 
 export function avroFileKey(directory: string, label: string, random: Random): string {
   return `${directory}/metadata/${label}-${randomHex(random, NAME_RANDOM_BYTES)}.avro`;
+}
+
+/** Whether the server gives this key to a data file, a manifest or a manifest list of the table. Users may keep other files there. */
+export function isDataOrAvroFile(directory: string, key: string): boolean {
+  const path = key.slice(directory.length);
+  return key.startsWith(directory) && (DATA_FILE.test(path) || AVRO_FILE.test(path));
 }
 
 export function metadataKey(directory: string, version: number): string {
