@@ -1,4 +1,5 @@
 /** A node on a manual clock whose stream `/s` is a table, in a store that can fail. */
+import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { Digest } from "../../../src/io/storage/object-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
@@ -92,12 +93,15 @@ export async function startTableStage({
     core: await startMemoryCore(clock, deps),
     createStream: (name: string) => settled(stage.core.streams.create({ ...STREAM, name })),
     append: (...bodies: readonly Body[]): Promise<void> => stage.appendTo("/s", ...bodies),
-    async appendTo(name: string, ...bodies: readonly Body[]): Promise<void> {
+    appendTo(name: string, ...bodies: readonly Body[]): Promise<void> {
       const records = bodies.map((body) => ({
         key: null,
         headers: [{ name: "h", value: Uint8Array.of(0xff) }],
         body: body instanceof Uint8Array ? body : Buffer.from(typeof body === "string" ? body : JSON.stringify(body)),
       }));
+      return stage.appendRecords(name, records);
+    },
+    async appendRecords(name: string, records: readonly NewRecord[]): Promise<void> {
       const request = { name, records, producer: null, mimeType: null };
       const { topics, streams } = stage.core;
       if (topics.find(name) === null) await settled(streams.append({ ...request, close: false, matchTail: null, streamSeq: null }));
