@@ -6,7 +6,7 @@ import type { StorageSetup } from "../../services/erasure/unreached.ts";
 import type { NodeContext } from "./components.ts";
 import type { StoreMaintenance } from "./store-maintenance.ts";
 
-type Services = Pick<EraserDeps, "cluster" | "queues" | "isAllowed" | "isServing" | "isPostponed">;
+type Services = Pick<EraserDeps, "cluster" | "queues" | "isAllowed" | "isServing" | "isPostponed" | "deleteLateTableFiles">;
 
 export function createEraser(context: NodeContext, { merging, gc, sweeper }: StoreMaintenance, services: Services): Eraser {
   const { store, wal, fileStore, metadata, budgets } = context;

@@ -37,6 +37,8 @@ export interface StagesDeps extends ObjectSearchDeps {
   readonly queues: Pick<Queues, "removeErasedJobs">;
   /** While this returns true, the node is too short of memory to merge. */
   readonly isPostponed: () => boolean;
+  /** Deletes the unlisted files that late creates have added to the scope's table. Returns false if a backup prevents it. */
+  readonly deleteLateTableFiles: (scopeId: number) => Promise<boolean>;
 }
 
 export class ErasureStages {
@@ -134,7 +136,7 @@ export class ErasureStages {
     return { kind: "waiting", note: `waiting until ${expiry} to delete recent payloads, because their tickets are valid until then` };
   }
 
-  #awaitDeletes({ erasure }: RunningErasure): Progress {
+  async #awaitDeletes({ scopeId, erasure }: RunningErasure): Promise<Progress> {
     const { metadata, gc } = this.deps;
     if (isGcHeld(metadata)) return WAITING_FOR_BACKUP;
     const node = findUnconfirmedNode(metadata.view, erasure);
@@ -150,7 +152,7 @@ export class ErasureStages {
       }
       if (!gc.isDeleted(objectId)) leftCount += 1;
     }
-    if (leftCount === 0) return FINISHED;
+    if (leftCount === 0) return (await this.deps.deleteLateTableFiles(scopeId)) ? FINISHED : WAITING_FOR_BACKUP;
     return { kind: "waiting", note: `replaced data objects left to delete, a minute after their last use: ${leftCount}` };
   }
 }

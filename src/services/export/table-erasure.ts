@@ -15,21 +15,24 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { streamsWithUnerasedPlan } from "../../metadata/apply/table-erasure.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
+import type { ErasureTarget } from "../../metadata/commands/erasure-commands.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import type { Erasure, ErasureTarget } from "../../metadata/state/erasure.ts";
+import type { Erasure } from "../../metadata/state/erasure.ts";
 import { erasureMark, hasErasureMark } from "../../metadata/state/erasure-mark.ts";
 import { isStaleFile, type TableExport, type TablePointer } from "../../metadata/state/table-export.ts";
 import { columnsOfCopy } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
 import type { InputFile, MergeDeps, Rewrite, RewriteOptions } from "./iceberg/day-merge.ts";
+import { erasedRowsOf } from "./iceberg/erased-rows.ts";
 import type { Purge } from "./iceberg/next-version.ts";
 import { RowErasure } from "./iceberg/row-erasure.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
 import { deleteUnlistedFiles } from "./iceberg/unlisted-files.ts";
 import { findTable, type Table } from "./table-lookup.ts";
 
-const POLL_MS = 1000;
+/** From the start of one step to that of the next. */
+const STEP_INTERVAL_MS = 1000;
 const RETRY_MS = 10_000;
 /** Each note is a command. */
 const PROGRESS_INTERVAL_MS = 10_000;
@@ -69,7 +72,7 @@ export class TableErasure {
   ) {
     this.id = erasure.id;
     this.#mark = erasureMark(erasure);
-    this.#rows = new RowErasure(deps, target, this.#mark);
+    this.#rows = new RowErasure(deps, erasedRowsOf(target, erasure.startedAtMs, deps.metadata.view.lossHistory.losses), this.#mark);
   }
 
   /** Returns null unless an erasure is waiting for the table. */
@@ -96,6 +99,7 @@ export class TableErasure {
    * has checked the table's version, and that it needs no move. A failure becomes the erasure's note.
    */
   async step(table: Table, isInPlace: boolean): Promise<Rewrite | Purge | null> {
+    this.#stepAtMs = this.deps.clock.monotonicMs() + STEP_INTERVAL_MS;
     try {
       return await this.#step(table, isInPlace);
     } catch (error) {
@@ -143,7 +147,6 @@ export class TableErasure {
   async #finish(table: Table, base: TableVersion): Promise<null> {
     if (!(await deleteLeftovers(this.deps, table, base))) return this.#wait(WAITING_FOR_BACKUP);
     await this.deps.metadata.propose({ type: "finish_erasure_stage", scopeId: this.scopeId, erasureId: this.id, stage: "table" }).outcome;
-    this.#stepAtMs = this.deps.clock.monotonicMs() + POLL_MS;
     return null;
   }
 
@@ -158,7 +161,6 @@ export class TableErasure {
   }
 
   async #wait(note: string): Promise<null> {
-    this.#stepAtMs = this.deps.clock.monotonicMs() + POLL_MS;
     this.#progressAtMs = 0;
     await this.#report(note, { isFailing: false });
     return null;

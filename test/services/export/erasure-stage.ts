@@ -2,7 +2,8 @@
 import { zstdDecompressSync } from "node:zlib";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { tableExportOf } from "../../../src/metadata/apply/table-scope.ts";
-import { ERASURE_STAGES, type Erasure, type ErasureStage } from "../../../src/metadata/state/erasure.ts";
+import type { Erasure } from "../../../src/metadata/state/erasure.ts";
+import { ERASURE_STAGES, type ErasureStage } from "../../../src/wire/erasure.ts";
 import { advanceUntil, settled } from "../../support/manual-clock.ts";
 import { startTableStage, type TestFileStore } from "./table-stage.ts";
 

@@ -4,7 +4,6 @@ import { PicoError } from "../../../src/lib/errors.ts";
 import { erasureMark } from "../../../src/metadata/state/erasure-mark.ts";
 import { type TableChange, writeNextVersion } from "../../../src/services/export/iceberg/next-version.ts";
 import { dataFileKey } from "../../../src/services/export/iceberg/table-paths.ts";
-import { deleteLateTableFiles } from "../../../src/services/export/table-erasure.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { ERASED, type ErasureTestStage, findBytes, recordOf, startErasureStage } from "./erasure-stage.ts";
@@ -60,8 +59,8 @@ test.each([
   stage.store.fault = { keys: NEW_FILES, when: "after" };
   const sizes = spyOn(stage.store, "size").mockRejectedValue(new PicoError("storage_failed", "access denied"));
   await expect(stage.addFile(...PAIR)).rejects.toThrow("failing");
-  await stage.configure({ format, intervalMs: 3_600_000 });
-  stage.store.fault = null;
+  stage.store.fault = { keys: /\.jsonl$/, when: "before" };
+  await stage.configure({ format });
   sizes.mockRestore();
   expect(stage.store.count(NEW_FILES)).toBe(2);
   await stage.erase();
@@ -132,14 +131,14 @@ test("the erasure waits for the create of a planned file", async () => {
   await expectErased(stage);
 });
 
-test("a file that a former owner creates after the stage is deleted by the last check", async () => {
+test("a file that a former owner creates after the stage is deleted before the records are gone", async () => {
   using stage = await startWithRows();
   const [key = ""] = (await findBytes(stage.store)).filter((each) => NEW_FILES.test(each));
   const file = (await stage.store.read(key)) ?? new Uint8Array();
   await stage.erase();
   await stage.store.create(key, file);
   await stage.addFile(recordOf("bob", 2));
-  expect(await settled(deleteLateTableFiles({ metadata: stage.core.metadata, store: stage.store }, stage.table().scopeId))).toBe(true);
+  await stage.reach("done");
   await expectErased(stage, [1n, 2n]);
 });
 

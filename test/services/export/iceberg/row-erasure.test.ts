@@ -3,7 +3,7 @@ import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { FIRST_COLUMN_ID } from "../../../../src/metadata/state/table-export.ts";
-import { findRows } from "../../../../src/services/export/formats/parquet-input.ts";
+import { findRows, type RowFilter } from "../../../../src/services/export/formats/parquet-input.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { framed } from "../../schemas/fake-registry.ts";
@@ -34,6 +34,15 @@ test("only the files with erased rows are replaced, and no file keeps their byte
   expect(dataKeys(stage)).toEqual([untouched ?? "", expect.stringContaining("merged")]);
   const { directory, pointer } = stage.table();
   expect((await directory.readVersion(pointer.version)).snapshots).toMatchObject([{ summary: { "total-records": "3" } }]);
+});
+
+test("a table whose rows are all erased is empty, and takes new rows", async () => {
+  using stage = await startErasureStage();
+  await stage.addFile(recordOf(ERASED, 0));
+  await stage.erase();
+  expect([await stage.files(SEQ), dataKeys(stage)]).toEqual([[], []]);
+  await stage.addFile(recordOf("bob", 1));
+  expect(await stage.files(SEQ)).toEqual([[1n]]);
 });
 
 test("a record with the key that is appended after the request stays, until the next erasure", async () => {
@@ -104,7 +113,10 @@ test.each([
 ])("a file in the %s can be searched", async (name, count) => {
   const file = new Uint8Array(readFileSync(join(import.meta.dir, `../golden/${name}.parquet`)));
   const reader = { sizeBytes: file.length, read: async (start: number, end: number) => file.subarray(start, end) };
-  const filter = { matchesKey: (key: Uint8Array) => Buffer.from(key).toString() === "k", endOf: (segmentId: number) => 5 * segmentId };
+  const filter: RowFilter = {
+    matchesKey: (key) => Buffer.from(key).toString() === "k",
+    matchesPosition: ({ segment, offset, timestampMs }) => segment === 1 && offset < 5 && timestampMs === offset,
+  };
   expect((await findRows(reader, filter)).size).toBe(count);
 });
 
