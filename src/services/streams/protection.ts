@@ -4,10 +4,12 @@
  *
  * A delete is refused when its command is applied, so it cannot overtake the setting. For the rest, refresh the view first.
  */
+
 import { PicoError } from "../../lib/errors.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import { changeRetention, type RetentionChange, withRetention } from "../../metadata/commands/retention.ts";
 import { isCompacted, isProtected, type OptionsChange, retentionInForce, withOptions } from "../../metadata/commands/stream-options.ts";
+import { isBeingErased } from "../../metadata/state/erasure.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { optionOf, RETENTION_SETTINGS } from "../../wire/stream-settings.ts";
 
@@ -43,6 +45,11 @@ export function isProtectedName(view: View, name: string): boolean {
 export function protectedError(name: string, refused: string): PicoError {
   const remedy = `run pico topic set ${operandOf(name)} --no-protected, or set protected to false in its configuration`;
   return new PicoError("protected", `${name} is protected, so it cannot ${refused}; to turn that off, ${remedy}`);
+}
+
+/** For a request that deletes other things first, and must not stop half-way. */
+export function checkNoErasure(view: View, name: string): void {
+  if (isBeingErased(view.topics.byName(name) ?? view.streamByName(name) ?? {})) throw erasingError(name);
 }
 
 export function erasingError(name: string): PicoError {

@@ -80,7 +80,8 @@ export class TopicAdmin {
 
   delete({ name, id, isPlainStream }: KafkaTopic): Promise<void> {
     const { topics } = this.context;
-    return this.#run(isPlainStream ? topics.changeStream(id, { kind: "delete" }) : topics.delete(name));
+    // A topic that is being erased refuses with a conflict.
+    return this.#run(isPlainStream ? topics.changeStream(id, { kind: "delete" }) : topics.delete(name), { conflict: "POLICY_VIOLATION" });
   }
 
   async grow({ name, id, isPlainStream }: KafkaTopic, partitions: number): Promise<void> {

@@ -170,6 +170,14 @@ test("a dry run changes nothing, and the largest 64-bit retention means none", a
   expect(await ok(null, `${node.http.pico}/_streams/dry`)).toMatchObject({ partitions: 1, retentionMs: null });
 });
 
+test("a topic that is being erased is not deleted, with an error that says so", async () => {
+  await create({ name: "erased" });
+  await produce(client, "erased", [textRecord("secret", "ann")]);
+  await ok(null, `${node.http.pico}/_sys/erase/erased`, { method: "POST", body: { keys: ["ann"] } });
+  const { responses } = await client.request("DeleteTopics", 5, { topicNames: ["erased"] });
+  expect(responses).toMatchObject([{ errorCode: ERROR_CODES.POLICY_VIOLATION, errorMessage: expect.stringContaining("its erasure") }]);
+});
+
 test("topics of one request succeed or fail one by one", async () => {
   await ok(null, `${node.http.pico}/elastic`, { method: "PUT", headers: { "pico-segments": "1..4" } });
   await create({ name: "doomed" });

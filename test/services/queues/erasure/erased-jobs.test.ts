@@ -385,3 +385,15 @@ describe("the dead letters of an erased key", () => {
     expect(bodiesOf(await queue.receive())).toEqual(["other"]);
   });
 });
+
+test("a queue whose source is being erased is not deleted, and goes on delivering", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, {});
+  await postDead(queue, OTHER);
+  await queue.post(ERASED);
+  await queue.post(OTHER);
+  await erase(queue);
+  await expect(cluster.during(queue.node.core.queues.delete(queue.name))).rejects.toThrow("until its erasure");
+  expect(await queue.describe()).toMatchObject({ dead: 1 });
+  expect(bodiesOf(await queue.receive())).toEqual(["other"]);
+});
