@@ -6,8 +6,9 @@ import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
 import { timeOrDash } from "../output/stream-lines.ts";
+import { textOrDash } from "../output/text-or-dash.ts";
 import { AdminClient } from "./client.ts";
-import { describeHold, printReply, textOrDash } from "./output.ts";
+import { describeHold, printReply } from "./output.ts";
 
 export const ADMIN_CLUSTER_COMMAND: CommandDefinition = {
   name: "cluster",

@@ -6,8 +6,9 @@ import type { NodesResponse } from "../../node/admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { textOrDash } from "../output/text-or-dash.ts";
 import { AdminClient } from "./client.ts";
-import { printReply, textOrDash } from "./output.ts";
+import { printReply } from "./output.ts";
 
 export const ADMIN_NODES_COMMAND: CommandDefinition = {
   name: "nodes",

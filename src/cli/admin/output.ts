@@ -22,11 +22,6 @@ export function printWarning({ self }: CommandCall, { body }: AdminReply<{ reado
   if (body.warning !== undefined) self.errors.write(`pico: ${toPlainLine(body.warning)}\n`);
 }
 
-/** Returns "-" for missing or empty text. */
-export function textOrDash(text: string | null): string {
-  return text === null || text === "" ? "-" : text;
-}
-
 /** Formats the expiry of a GC hold. */
 export function describeHold(heldUntilMs: number | null): string {
   return heldUntilMs === null ? "false" : `until ${new Date(heldUntilMs).toISOString()}`;

@@ -1,8 +1,9 @@
 /** `pico admin stream`: shows a stream's owner and metadata. */
 import type { StreamResponse } from "../../node/admin/schemas/cluster.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { textOrDash } from "../output/text-or-dash.ts";
 import { AdminClient } from "./client.ts";
-import { printReply, textOrDash } from "./output.ts";
+import { printReply } from "./output.ts";
 import { readSegment, SEGMENT_FLAG } from "./segment-flag.ts";
 
 export const ADMIN_STREAM_COMMAND: CommandDefinition = {

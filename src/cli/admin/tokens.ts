@@ -5,9 +5,10 @@ import type { CommandCall, CommandDefinition, OperandDefinition } from "../frame
 import type { CommandGroup } from "../framework/command-group.ts";
 import { printNote } from "../framework/print-note.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { describeScope } from "../output/scope-line.ts";
+import { textOrDash } from "../output/text-or-dash.ts";
 import { AdminClient } from "./client.ts";
-import { printReply, textOrDash } from "./output.ts";
-import { describeScope } from "./scope-line.ts";
+import { printReply } from "./output.ts";
 import { readScope, SCOPE_FLAGS } from "./token-scope.ts";
 
 const ID_OPERAND: OperandDefinition = { name: "ID", help: "id of the token, such as svc/chat" };

@@ -2,8 +2,9 @@
 import { formatCount } from "../../lib/format-count.ts";
 import type { TransactionsResponse } from "../../node/admin/schemas/transactions.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
+import { textOrDash } from "../output/text-or-dash.ts";
 import { AdminClient } from "./client.ts";
-import { printReply, textOrDash } from "./output.ts";
+import { printReply } from "./output.ts";
 
 export const ADMIN_TRANSACTIONS_COMMAND: CommandDefinition = {
   name: "transactions",

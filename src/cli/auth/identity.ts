@@ -6,10 +6,10 @@ import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { IdentityResponse } from "../../wire/schemas/identity.ts";
-import { textOrDash } from "../admin/output.ts";
-import { describeScope } from "../admin/scope-line.ts";
 import { type ClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { describeScope } from "../output/scope-line.ts";
+import { textOrDash } from "../output/text-or-dash.ts";
 
 /** Returns the token's id, subject, scope and expiry as one line, or null if the server has auth off. */
 export async function readIdentityLine(settings: ClientSettings): Promise<string | null> {

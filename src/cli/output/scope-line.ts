@@ -2,7 +2,7 @@
 import { type TextMatcher, toTextMatchers } from "../../domain/auth/matcher.ts";
 import { OPERATION_GROUPS, PERMISSIONS, type StreamMatcher } from "../../domain/auth/scope.ts";
 import type { ShownScope } from "../../wire/schemas/identity.ts";
-import { textOrDash } from "./output.ts";
+import { textOrDash } from "./text-or-dash.ts";
 
 export function describeScope(shown: ShownScope): string {
   const { fullScope: scope = shown.scope, limits = {} } = shown;
