@@ -115,6 +115,8 @@ function defaultMessage(status) {
   if (status === 401) return "the token was revoked or has expired";
   if (status === 403) return "the token does not allow this request";
   if (status === 404) return "not found";
+  if (status === 431)
+    return "the request's headers are too large for the node or a proxy; if the token is a provider's, set that up to send fewer roles";
   return `the node returned status ${status} with no message`;
 }
 

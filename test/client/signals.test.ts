@@ -58,6 +58,8 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   };
   const calls: Record<string, () => Promise<unknown>> = {
     "PicoClient.signedPayloadUrl": () => pico.signedPayloadUrl(PAYLOAD, options),
+    "PicoClient.identity": () => pico.identity(options),
+    "DurableStreamsClient.identity": () => durable.identity(options),
     "PicoClient.list": () => pico.list(options).next(),
     "PicoClient.listPage": () => pico.listPage(options),
     "PicoClient.listGroups": () => pico.listGroups(options).next(),

@@ -1,6 +1,7 @@
 /**
  * A real OpenID Connect provider, `oidc-provider` from npm, on loopback. Like Auth0, it issues a JWT only if the sign-in names the
  * audience. Like Keycloak, it gives a refresh token without `offline_access`. Each refresh token works once.
+ * With `hasDefaultRules`, it has none of these habits, and follows the standards as the library does by default.
  */
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -18,7 +19,7 @@ export interface AccessTokenOptions {
   readonly ttlSeconds?: number;
 }
 
-const RESOURCE = "urn:picomq:test";
+export const RESOURCE = "urn:picomq:test";
 const DAY_SECONDS = 86_400;
 /** The provider's own form loads fonts from the internet. */
 const LOGIN_FORM = `<!doctype html><link rel="icon" href="data:,"><title>Provider</title><form action="" method="get">
@@ -29,6 +30,8 @@ export class TestProvider implements AsyncDisposable {
   readonly clientId = "dashboard";
   /** The claims in each user's access tokens, by subject. Any other name can sign in too, and gets no further claims. */
   readonly users = new Map<string, Claims>();
+  /** The subject in a user's access tokens, if it differs from that in their ID tokens. */
+  readonly accessTokenSubjects = new Map<string, string>();
   /** The path of each request so far. Discovery is `/.well-known/openid-configuration`, the keys `/jwks`, and tokens `/token`. */
   readonly requests: string[] = [];
   accessTokenSeconds = 300;
@@ -45,8 +48,10 @@ export class TestProvider implements AsyncDisposable {
   #port = 0;
   #built: Provider | null = null;
 
-  static async start(): Promise<TestProvider> {
-    const provider = new TestProvider();
+  private constructor(private readonly hasDefaultRules: boolean) {}
+
+  static async start({ hasDefaultRules = false } = {}): Promise<TestProvider> {
+    const provider = new TestProvider(hasDefaultRules);
     await provider.listen();
     return provider;
   }
@@ -79,10 +84,13 @@ export class TestProvider implements AsyncDisposable {
   }
 
   /** Signs what the provider would not issue, with its current key. The claims replace a valid token's, and `undefined` removes one. */
-  async sign(claims: Claims, header: Partial<JWTHeaderParameters> = {}): Promise<string> {
+  async sign(
+    claims: Claims,
+    header: { [Name in keyof JWTHeaderParameters]?: JWTHeaderParameters[Name] | undefined } = {},
+  ): Promise<string> {
     const nowSeconds = Math.floor(Date.now() / 1000);
     const valid = { iss: this.issuer, aud: this.audience, sub: "user", iat: nowSeconds, exp: nowSeconds + this.accessTokenSeconds };
-    const fullHeader = { alg: "RS256", typ: "JWT", kid: String(this.#signingKey.kid), ...header };
+    const fullHeader = { alg: "RS256", typ: "JWT", kid: String(this.#signingKey.kid), ...header } as JWTHeaderParameters;
     return new SignJWT({ ...valid, ...claims }).setProtectedHeader(fullHeader).sign(await importJWK(this.#signingKey, fullHeader.alg));
   }
 
@@ -148,8 +156,10 @@ export class TestProvider implements AsyncDisposable {
         revocation: { enabled: true },
         resourceIndicators: {
           enabled: true,
-          defaultResource: (context) => (context.oidc.params?.audience === this.audience ? RESOURCE : []),
-          useGrantedResource: () => true,
+          ...(!this.hasDefaultRules && {
+            defaultResource: (context) => (context.oidc.params?.audience === this.audience ? RESOURCE : []),
+            useGrantedResource: () => true,
+          }),
           getResourceServerInfo: () => this.#resourceServer(),
         },
       },
@@ -157,8 +167,16 @@ export class TestProvider implements AsyncDisposable {
       extraTokenClaims: (_, token) => ({
         ...(this.#chosenClaims.get(token) ?? this.users.get("accountId" in token ? token.accountId : "")),
       }),
-      issueRefreshToken: () => this.givesRefreshTokens,
-      rotateRefreshToken: true,
+      ...(!this.hasDefaultRules && { issueRefreshToken: () => this.givesRefreshTokens, rotateRefreshToken: true }),
+      formats: {
+        customizers: {
+          jwt: (_context, _token, jwt) => {
+            const subject = String(jwt.payload.sub);
+            jwt.payload.sub = this.accessTokenSubjects.get(subject) ?? subject;
+            return jwt;
+          },
+        },
+      },
       clientBasedCORS: (_, origin) => this.#redirectUris.some((uri) => new URL(uri).origin === origin),
       renderError(context, error) {
         context.body = error;

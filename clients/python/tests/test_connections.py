@@ -76,6 +76,11 @@ def test_only_a_missing_token_gets_the_advice_to_pass_one(secure, token):
     assert ("pass token= to Client" in str(caught.value)) == (not token)
 
 
+def test_a_token_that_is_too_large_for_the_node_gets_that_cause(secure):
+    with pytest.raises(PicoError, match="headers are too large"):
+        secure.connect("t" * 20_000).queue("ready").send(1)
+
+
 def test_a_signed_url_has_a_token_that_only_reads_its_stream(secure):
     backend = secure.connect()
     backend.stream("/signed").append("hello", create=True)

@@ -10,11 +10,12 @@ const RENEWAL_LEAD_MS = 60_000;
 
 class SignInError extends Error {}
 
-/** Returns the `url` of the provider's login page, and the `attempt` that `redeemCode` needs afterwards. */
-export async function prepareAuthorization(provider, { mustAuthenticate }) {
+/** Returns the `url` of the provider's login page, and the `attempt` that `redeemCode` needs afterwards. `prompt` may be null. */
+export async function prepareAuthorization(provider, prompt) {
   const oauth = await loadLibrary();
   const attempt = {
     provider,
+    prompt,
     redirectUri: `${location.origin}/`,
     state: oauth.generateRandomState(),
     nonce: oauth.generateRandomNonce(),
@@ -27,11 +28,12 @@ export async function prepareAuthorization(provider, { mustAuthenticate }) {
     scope: provider.scope,
     // Without it, Auth0 issues an opaque token. Other providers ignore it.
     audience: provider.audience,
+    ...resourceOf(provider),
     state: attempt.state,
     nonce: attempt.nonce,
     code_challenge: await oauth.calculatePKCECodeChallenge(attempt.verifier),
     code_challenge_method: "S256",
-    ...(mustAuthenticate && { prompt: "login" }),
+    ...(prompt !== null && { prompt }),
   };
   const url = new URL(provider.metadata.authorization_endpoint);
   for (const [name, value] of Object.entries(parameters)) url.searchParams.set(name, value);
@@ -43,18 +45,35 @@ export function redeemCode({ provider, redirectUri, state, nonce, verifier }, pa
   return requestTokens(provider, async (oauth, client, options) => {
     const { metadata } = provider;
     const checked = oauth.validateAuthResponse(metadata, client, parameters, state);
-    const response = await oauth.authorizationCodeGrantRequest(metadata, client, oauth.None(), checked, redirectUri, verifier, options);
-    return oauth.processAuthorizationCodeResponse(metadata, client, response, { expectedNonce: nonce });
+    const request = { ...options, additionalParameters: resourceOf(provider) };
+    const response = await oauth.authorizationCodeGrantRequest(metadata, client, oauth.None(), checked, redirectUri, verifier, request);
+    const tokens = await oauth.processAuthorizationCodeResponse(metadata, client, response, { expectedNonce: nonce });
+    // A response may leave out the scope if it is the requested one.
+    return { ...tokens, scope: tokens.scope || provider.scope };
   });
 }
 
-/** Returns `{ token, renewal }`. */
-export function refreshTokens({ provider, refreshToken }) {
+/** Returns `{ token, renewal }`. It names the `scope` that the sign-in was granted, because Entra cannot always tell the API without it. */
+export function refreshTokens({ provider, refreshToken, scope = provider.scope }) {
   return requestTokens(provider, async (oauth, client, options) => {
-    const response = await oauth.refreshTokenGrantRequest(provider.metadata, client, oauth.None(), refreshToken, options);
+    const refresh = async (parameters) => {
+      const request = { ...options, additionalParameters: { ...resourceOf(provider), ...parameters } };
+      const response = await oauth.refreshTokenGrantRequest(provider.metadata, client, oauth.None(), refreshToken, request);
+      return oauth.processRefreshTokenResponse(provider.metadata, client, response);
+    };
+    const tokens = await refresh({ scope }).catch((error) => {
+      // The provider has granted less than was requested, without saying so.
+      if (error.error === "invalid_scope") return refresh({});
+      throw error;
+    });
     // A provider that sends no new refresh token accepts the old one again.
-    return { refresh_token: refreshToken, ...(await oauth.processRefreshTokenResponse(provider.metadata, client, response)) };
+    return { refresh_token: refreshToken, ...tokens, scope };
   });
+}
+
+/** RFC 8707 puts the parameter into the request for a code, and into each request for a token. */
+function resourceOf({ resource }) {
+  return resource === undefined ? {} : { resource };
 }
 
 /** Does nothing if the provider has no endpoint for that. */
@@ -83,13 +102,13 @@ async function callProvider(provider, request) {
 }
 
 async function requestTokens(provider, request) {
-  const { access_token: token, refresh_token: refreshToken, expires_in: lifeSeconds } = await callProvider(provider, request);
+  const { access_token: token, refresh_token: refreshToken, expires_in: lifeSeconds, scope } = await callProvider(provider, request);
   if (token.split(".").length !== 3) {
     throw new SignInError(
       `The provider issued an opaque access token, which the node cannot verify. Set it up to issue a signed JWT for the audience "${provider.audience}".`,
     );
   }
-  return { token, renewal: refreshToken === undefined ? null : { provider, refreshToken, dueAtMs: renewalTime(lifeSeconds) } };
+  return { token, renewal: refreshToken === undefined ? null : { provider, refreshToken, scope, dueAtMs: renewalTime(lifeSeconds) } };
 }
 
 /** Returns null if the token's life is unknown. It is then renewed after a 401. */

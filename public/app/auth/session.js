@@ -16,7 +16,7 @@ class Session extends EventTarget {
   /** Why the last token stopped working, or null. */
   rejection = null;
 
-  /** `{ provider, refreshToken, dueAtMs }`, or null. */
+  /** `{ provider, refreshToken, scope, dueAtMs }`, or null. */
   #renewal = null;
   /** The renewal that is in progress. It resolves to its error, or to null. */
   #renewing = null;

@@ -36,7 +36,11 @@ export async function startSignIn() {
   const provider = await findProvider();
   const obstacle = obstacleTo(provider);
   if (obstacle !== null) throw new Error(obstacle);
-  const { url, attempt } = await prepareAuthorization(provider, { mustAuthenticate: mustAuthenticate() });
+  await goToProvider(provider, mustAuthenticate() ? "login" : null);
+}
+
+async function goToProvider(provider, prompt) {
+  const { url, attempt } = await prepareAuthorization(provider, prompt);
   try {
     sessionStorage.setItem(ATTEMPT_KEY, JSON.stringify({ ...attempt, hash: location.hash }));
   } catch (error) {
@@ -74,13 +78,22 @@ async function finishSignIn(attempt, parameters) {
     const { token, renewal } = await redeemCode(attempt, parameters);
     await checkToken(token);
     setMustAuthenticate(false);
-    session.logIn(token, renewal);
+    if (renewal === null && needsConsent(attempt)) await goToProvider(attempt.provider, "consent");
+    else session.logIn(token, renewal);
     return "";
   } catch (error) {
     if (!(error instanceof RequestError) || ![401, 403].includes(error.status)) return errorMessage(error);
     setMustAuthenticate(true);
     return `You have signed in, but have no access to this dashboard: ${error.message}. Tell an administrator, or sign in as another user.`;
   }
+}
+
+/**
+ * A strict provider ignores `offline_access` without `prompt=consent` (OpenID Connect Core, section 11). That is sent only after a
+ * sign-in has brought no refresh token, because Entra responds to it by demanding an administrator wherever users may not consent.
+ */
+function needsConsent({ provider, prompt }) {
+  return prompt !== "consent" && provider.scope.split(" ").includes("offline_access");
 }
 
 /** Returns null unless this tab has started a sign-in with that state. Each attempt is returned once. */

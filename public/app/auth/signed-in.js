@@ -13,15 +13,16 @@ export function wireSignedIn(button, feed) {
     const { identity } = feed;
     button.hidden = identity?.auth !== "required";
     if (button.hidden) return;
-    const name = identity.subject ?? identity.id ?? "cluster secret";
+    const name = identity.user ?? identity.subject ?? identity.id ?? "cluster secret";
     setText(button, name);
     button.title = `Signed in as ${name}`;
     button.ariaLabel = button.title;
   };
 }
 
-function openIdentityDialog({ id, subject = null, scope, limits }) {
+function openIdentityDialog({ id, subject = null, user = null, scope, limits }) {
   const rows = [
+    ["User", user],
     ["Subject", subject],
     ["Token", id],
     ["Permissions", describeAbilities(scope).join(", ")],

@@ -69,9 +69,11 @@ function inTurns(acts, [field, ...others]) {
   return ranked.sort((left, right) => left.rank - right.rank).map(({ act }) => act);
 }
 
-function callerOf({ token, subject, isCallerHidden }) {
+function callerOf({ token, subject, user, isCallerHidden }) {
   if (isCallerHidden) return "hidden";
-  return subject === null ? (token ?? NO_VALUE) : `${token} for ${subject}`;
+  if (subject === null) return token ?? NO_VALUE;
+  // Users can often choose their name, so the subject stays beside it.
+  return user === undefined || user === subject ? `${token} for ${subject}` : `${token} for ${user} (${subject})`;
 }
 
 function row([shown, moment]) {

@@ -17,5 +17,6 @@ export async function readIdentityLine(settings: ClientSettings): Promise<string
   const response = await transport.request({ method: "GET", path: "/_sys/identity", isRepeatable: true });
   const identity = parseJson(new TextDecoder().decode(response.body));
   if (!Value.Check(IdentityResponse, identity) || identity.auth === "off") return null;
-  return toPlainLine(`id=${textOrDash(identity.id ?? "")} subject=${textOrDash(identity.subject ?? "")} ${describeScope(identity)}`);
+  const user = identity.user === undefined ? "" : ` user=${JSON.stringify(identity.user)}`;
+  return toPlainLine(`id=${textOrDash(identity.id ?? "")} subject=${textOrDash(identity.subject ?? "")}${user} ${describeScope(identity)}`);
 }

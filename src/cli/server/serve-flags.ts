@@ -147,6 +147,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--oidc-roles", "CLAIM", "claim that has a user's roles, as a name or a dotted path", ROLES_CLAIM_DEFAULT),
     defineFlag("--oidc-client-id", "ID", "public client of that provider, with which the dashboard signs in", null),
     defineFlag("--oidc-scope", "TEXT", "scopes that the dashboard asks that provider for, separated by spaces", SIGN_IN_SCOPE_DEFAULT),
+    defineFlag(
+      "--oidc-resource",
+      "URI",
+      "resource that the dashboard names to that provider, if its tokens otherwise lack the audience",
+      null,
+    ),
     defineFlag("--insecure-allow-remote", null, "allow listening on non-loopback addresses, without authentication", null),
     defineFlag("--cors-origin", "ORIGIN...", "web origins that may call the stream listeners, or * for all", "loopback origins"),
     defineFlag("--admin-cors-origin", "ORIGIN...", "web origins that may call the admin listener, or * for all", "loopback origins"),

@@ -12,7 +12,9 @@ export function readOidcSettings(values: FlagValues, isAuthRequired: boolean): O
   const roles = values.text("--oidc-roles");
   const clientId = values.text("--oidc-client-id");
   const scope = values.text("--oidc-scope");
-  if (scope !== null && clientId === null) throw needs(scope, "--oidc-client-id, because only the dashboard's sign-in uses it");
+  const resource = values.text("--oidc-resource");
+  const ofDashboard = scope ?? resource;
+  if (ofDashboard !== null && clientId === null) throw needs(ofDashboard, "--oidc-client-id, because only the dashboard's sign-in uses it");
   if (issuer === null) {
     const stray = audience ?? roles ?? clientId;
     if (stray !== null) throw needs(stray, "--oidc-issuer, the URL of the provider");
@@ -20,16 +22,13 @@ export function readOidcSettings(values: FlagValues, isAuthRequired: boolean): O
   }
   if (!isAuthRequired) throw needs(issuer, "--auth required; without it, no request needs a token");
   if (audience === null) throw needs(issuer, "--oidc-audience; without it, the provider's tokens for other services would be valid here");
-  if (clientId?.text === audience.text) {
-    const remedy = "give the provider's access tokens an audience that is no client's id";
-    throw invalidFlagValue(audience, `equals ${clientId.origin}, so ID tokens would pass as access tokens; ${remedy}`);
-  }
   return {
     issuer: parseIssuer(issuer),
     audience: parseName(audience),
     rolesClaim: roles === null ? ROLES_CLAIM_DEFAULT : parseName(roles),
     clientId: clientId === null ? null : parseName(clientId),
     ...(scope !== null && { scope: parseScope(scope) }),
+    ...(resource !== null && { resource: parseResource(resource) }),
   };
 }
 
@@ -54,6 +53,11 @@ function parseScope(given: RawValue): string {
   const scopes = given.text.trim().split(/\s+/);
   if (scopes.includes("openid")) return scopes.join(" ");
   throw invalidFlagValue(given, 'lacks the scope openid; separate scopes by spaces, as in "openid offline_access"');
+}
+
+function parseResource(given: RawValue): string {
+  if (URL.canParse(given.text) && !/[#\s]/.test(given.text)) return given.text;
+  throw invalidFlagValue(given, "is not a resource; use an absolute URI without a fragment, such as https://pico.example.com");
 }
 
 function needs({ origin }: RawValue, what: string): PicoError {

@@ -2,9 +2,10 @@
 
 import { checkClientOptions } from "../core/arguments/client-options.ts";
 import { acceptSignals } from "../core/arguments/signal-arguments.ts";
-import type { ClientOptions } from "../core/options.ts";
+import type { CallOptions, ClientOptions } from "../core/options.ts";
 import type { From } from "../core/stream/stream-handle.ts";
 import { normalizeName } from "../core/stream/stream-path.ts";
+import { type Identity, readIdentity } from "../http/identity.ts";
 import { type SignedToken, type SignedUrl, type SignedUrlOptions, type SignOptions, sign, signEventStreamUrl } from "../http/sign.ts";
 import { Transport } from "../http/transport.ts";
 import { toSearchParameters } from "../live/start-search.ts";
@@ -29,7 +30,7 @@ import { DurableStream, type DurableStreamOptions } from "./stream.ts";
  */
 export class DurableStreamsClient {
   static {
-    acceptSignals(DurableStreamsClient, { sign: 0, signedUrl: 1 });
+    acceptSignals(DurableStreamsClient, { identity: 0, sign: 0, signedUrl: 1 });
   }
 
   readonly #transport: Transport;
@@ -46,6 +47,11 @@ export class DurableStreamsClient {
    */
   stream(name: string, options: DurableStreamOptions = {}): DurableStream {
     return new DurableStream(this.#transport, normalizeName(name), options);
+  }
+
+  /** Asks the server who holds the client's token. A web page learns its user's `subject` from it, which an ID token may spell differently. */
+  identity(options: CallOptions = {}): Promise<Identity> {
+    return readIdentity(this.#transport, options);
   }
 
   /**

@@ -32,6 +32,9 @@ const GATEWAY_TIMEOUT_STATUSES: readonly number[] = [408, 499];
 /** The codes in a node's 503. A gateway's may be JSON with an `error` too. */
 const UNAVAILABLE_CODES: readonly unknown[] = ["unavailable", "coordinator_unavailable"];
 
+const HEADERS_TOO_LARGE =
+  "the request's headers are too large for the node or a proxy; if the token is a provider's, set that up to send fewer roles";
+
 export function codeByStatus(status: number): StreamErrorCode {
   // Cloudflare uses these statuses when the origin server is unreachable or does not respond.
   if (status >= 520 && status <= 530) return "unavailable";
@@ -82,6 +85,7 @@ function provesNoEffect(response: ErrorResponse, { facts, isFromGateway = false 
 /** For a response without a message, such as any response to `HEAD`. */
 function describeStatus({ request: { method, path }, status }: ErrorResponse): string {
   if (status === 401) return `${method} ${path} needs a valid token`;
+  if (status === 431) return `${method} ${path}: ${HEADERS_TOO_LARGE}`;
   if (status === 403 && method === "HEAD") {
     const name = decodeURIComponent(path.split("?")[0] ?? "");
     return `the token does not allow head on ${path}; it needs the operation head and the stream ${JSON.stringify(name)}`;

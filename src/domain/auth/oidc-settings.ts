@@ -1,5 +1,8 @@
 /** The OpenID Connect provider whose access tokens a node accepts. All nodes of a cluster have the same settings. */
+import { KIB } from "../../lib/units.ts";
 
+/** Enough for about a thousand roles. */
+export const USER_TOKEN_BYTES_MAX = 64 * KIB;
 export const ROLES_CLAIM_DEFAULT = "groups";
 /** Without `offline_access`, for which Keycloak would issue a refresh token that outlives the user's session. */
 export const SIGN_IN_SCOPE_DEFAULT = "openid";
@@ -17,6 +20,8 @@ export interface OidcSettings {
   readonly clientId: string | null;
   /** The OAuth scopes that the dashboard asks for, separated by spaces. */
   readonly scope?: string;
+  /** The resource indicator (RFC 8707) that the dashboard sends. Some providers need it, and others reject it. */
+  readonly resource?: string;
 }
 
 /** Whether nobody on the network can read or change what a URL serves: it has HTTPS, or HTTP on loopback. */

@@ -3,6 +3,7 @@
 export const SUBJECT_HEADER = "pico-subject";
 /** The name under which a client's own `SUBJECT_HEADER` is stored. Rejecting it would break programs that copy records with their headers. */
 export const CLAIMED_SUBJECT_HEADER = "pico-claimed-subject";
+/** For a signed token. The subject of a provider's user may be longer. */
 export const SUBJECT_BYTES_MAX = 256;
 
 /** Ignores case, because some readers do. */

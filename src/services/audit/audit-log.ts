@@ -40,6 +40,7 @@ interface Summary {
   readonly names: Set<string>;
   readonly tokens: Set<string>;
   readonly subjects: Set<string>;
+  readonly users: Set<string>;
   readonly addresses: Set<string>;
   count: number;
 }
@@ -86,7 +87,8 @@ export class AuditLog implements Auditor {
     const { act, name, detail, jobs } = done;
     const queueSource = earlierSource ?? this.#sourceOf(done);
     const target = { name, ...(queueSource !== null && { queueSource }) };
-    const who = { protocol, token: grant?.token?.id ?? null, subject: grant?.subject ?? null, address };
+    const user = grant?.user?.name ?? null;
+    const who = { protocol, token: grant?.token?.id ?? null, subject: grant?.subject ?? null, ...(user !== null && { user }), address };
     const { source, records, isTopic } = size;
     const counts = { records, ...(jobs !== undefined && { jobs }), isTopic };
     const ofSource = source === undefined ? null : `source ${source}`;
@@ -109,9 +111,14 @@ export class AuditLog implements Auditor {
   flush(): void {
     this.#timer?.cancel();
     this.#timer = null;
-    for (const { act, count, sinceMs, names, tokens, subjects, addresses } of this.#summaries.values()) {
+    for (const { act, count, sinceMs, names, tokens, subjects, users, addresses } of this.#summaries.values()) {
       const since = new Date(sinceMs).toISOString();
-      const who = { tokens: [...tokens], ...(subjects.size > 0 && { subjects: [...subjects] }), addresses: [...addresses] };
+      const who = {
+        tokens: [...tokens],
+        ...(subjects.size > 0 && { subjects: [...subjects] }),
+        ...(users.size > 0 && { users: [...users] }),
+        addresses: [...addresses],
+      };
       this.deps.log.info("audit summary", { act, count, since, names: [...names], ...who });
     }
     this.#summaries.clear();
@@ -128,13 +135,14 @@ export class AuditLog implements Auditor {
     return routine;
   }
 
-  #summarize(routine: object, { act, atMs, name, token, subject, address }: AuditEntry): void {
+  #summarize(routine: object, { act, atMs, name, token, subject, user, address }: AuditEntry): void {
     const summary = this.#summaries.get(routine) ?? {
       act,
       sinceMs: atMs,
       names: new Set(),
       tokens: new Set(),
       subjects: new Set(),
+      users: new Set(),
       addresses: new Set(),
       count: 0,
     };
@@ -143,6 +151,7 @@ export class AuditLog implements Auditor {
     addSample(summary.names, name);
     addSample(summary.tokens, token);
     addSample(summary.subjects, subject);
+    addSample(summary.users, user ?? null);
     addSample(summary.addresses, address);
     this.#timer ??= this.deps.clock.schedule(SUMMARY_INTERVAL_MS, () => this.flush());
   }
@@ -153,7 +162,7 @@ function addSample(samples: Set<string>, value: string | null): void {
 }
 
 /** Whatever a client has chosen is the value of a field, which the logger escapes. */
-function fieldsOf({ act, name, detail, records, jobs, token, subject, address, protocol, outcome }: AuditEntry): LogFields {
+function fieldsOf({ act, name, detail, records, jobs, token, subject, user, address, protocol, outcome }: AuditEntry): LogFields {
   return {
     act,
     name,
@@ -162,6 +171,7 @@ function fieldsOf({ act, name, detail, records, jobs, token, subject, address, p
     ...(jobs !== undefined && { jobs }),
     token,
     ...(subject !== null && { subject }),
+    ...(user !== undefined && { user }),
     address,
     protocol,
     ...(outcome !== "done" && { outcome }),

@@ -18,6 +18,8 @@ export interface AuditEntry {
   readonly token: string | null;
   /** The subject of a signed token, or a provider's user. */
   readonly subject: string | null;
+  /** The login, address or name of a provider's user. Absent if their token has none. */
+  readonly user?: string;
   readonly address: string | null;
   /** `unknown` if the request failed after it may have taken effect. */
   readonly outcome: "done" | "unknown";

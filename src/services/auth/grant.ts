@@ -33,6 +33,15 @@ export interface GrantSource {
   watch(grant: Grant, onEnded: () => void): () => void;
 }
 
+export interface UserDetails {
+  /** The login, address or name in the user's token, or null. It is only shown, because users can often change it. */
+  readonly name: string | null;
+  /** Why the token of all users applies. Null if a role's does, or if another node has verified the user. */
+  readonly whyNoRole: string | null;
+  /** Whether another stored token now applies to the user. Null if none can. */
+  readonly isSuperseded: (() => boolean) | null;
+}
+
 /** How many matchers a refusal lists. */
 const MATCHERS_SHOWN_MAX = 3;
 
@@ -56,8 +65,8 @@ export class Grant {
     readonly account: Account,
     /** Stamped on the records that it appends. Only a signed token or a user has one. */
     readonly subject: string | null = null,
-    /** Whether another stored token now applies to the user. */
-    private readonly isSuperseded: (() => boolean) | null = null,
+    /** Null unless the kind is `user`. */
+    readonly user: UserDetails | null = null,
   ) {
     // A signed token's names are relative to its signer's prefix. A user's prefix has their subject filled in.
     this.namePrefix = namePrefixOf(kind === "signed" && token !== null ? token.scope : scope) || null;
@@ -73,7 +82,7 @@ export class Grant {
   get isValid(): boolean {
     const { source, token, scope } = this;
     if (token !== null && source.token(token.id) !== token) return false;
-    if (this.isSuperseded?.() === true) return false;
+    if (this.user?.isSuperseded?.() === true) return false;
     return scope.expiresAtMs === null || !hasExpired(scope, source.nowMs());
   }
 
@@ -205,7 +214,13 @@ export class Grant {
   /** `problem` continues a sentence about the token. A request without a credential gets 401, because one might help. */
   refusal(problem: string): PicoError {
     if (this.kind === "anonymous") return new PicoError("unauthenticated", `${this.#description} ${problem}; send a token`);
-    return new PicoError("permission_denied", `${this.#description} ${problem}`);
+    return new PicoError("permission_denied", `${this.#description} ${problem}${this.roleNote}`);
+  }
+
+  /** Ends a refusal of a user to whom no role applies, who may well have one at the provider. Empty for anyone else. */
+  get roleNote(): string {
+    const whyNoRole = this.user?.whyNoRole ?? null;
+    return whyNoRole === null ? "" : `. No role applies, because ${whyNoRole}`;
   }
 
   get #description(): string {

@@ -39,6 +39,8 @@ export interface RedirectClaims {
 export interface UserRequest {
   readonly hash: string;
   readonly subject: string;
+  /** For the audit line of the node that carries out a redirected request. */
+  readonly name?: string;
   /** When the user's own token expires. */
   readonly expiresAtMs: number;
 }

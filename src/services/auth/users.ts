@@ -3,6 +3,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Accounts } from "./accounts.ts";
 import type { Grant, GrantSource } from "./grant.ts";
+import type { UserRequest } from "./signed-token.ts";
 
 export interface Users {
   /** Ends the error for a credential that has no known form. */
@@ -12,7 +13,7 @@ export interface Users {
   /** Rejects with `unauthenticated`, or with `unavailable` if this node cannot tell yet. */
   verify(credential: string): Promise<Grant>;
   /** For a user whom another node has verified. Throws `unauthenticated`. */
-  grantOf(token: TokenEntry, subject: string, expiresAtMs: number): Grant;
+  grantOf(token: TokenEntry, request: UserRequest): Grant;
 }
 
 /** What the authenticator offers to `Users`. */

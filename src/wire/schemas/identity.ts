@@ -111,6 +111,9 @@ export const IdentityResponse = t.Object(
     auth: OneOf(["required", "off"], "Whether this node requires tokens"),
     id: Nullable(TokenId, "if auth is off"),
     subject: t.Optional(t.String({ description: "Who holds the token. Absent if it names nobody" })),
+    user: t.Optional(
+      t.String({ description: "The login, address or name of a provider's user, for display. Absent if their token has none" }),
+    ),
     ...SHOWN_SCOPE,
     refusals: t.Optional(
       t.Record(t.String(), t.String(), {

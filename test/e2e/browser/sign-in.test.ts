@@ -3,7 +3,7 @@ import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
 import type { BrowserContext, Page, Response } from "playwright-core";
 import { ALL, ok, ROOT } from "../../services/auth/secure-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
-import { TestProvider } from "../../support/oidc-provider.ts";
+import { RESOURCE, TestProvider } from "../../support/oidc-provider.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
@@ -28,9 +28,9 @@ async function pasteToken(page: Page): Promise<void> {
   await page.getByRole("button", { name: "Log out" }).waitFor();
 }
 
-async function startDashboard(provider: TestProvider): Promise<Dashboard> {
+async function startDashboard(provider: TestProvider, further: readonly string[] = []): Promise<Dashboard> {
   const flags = ["--auth", "required", "--auth-bootstrap-token", ROOT, ...provider.flags, "--oidc-client-id", provider.clientId];
-  const dashboard = await Dashboard.start({ flags });
+  const dashboard = await Dashboard.start({ flags: [...flags, ...further] });
   dashboard.expectFailures(/status of 401/);
   provider.allowRedirectTo(`${dashboard.adminUrl}/`);
   return dashboard;
@@ -303,6 +303,47 @@ describeInBrowser("signing in", () => {
     const page = await dashboard.open("", context);
     await untilAlert(page, "Signing in needs HTTPS");
     await pasteToken(page);
+  });
+
+  it("renews without the scope if the provider rejects that", async () => {
+    const page = await signIn("supporter");
+    await untilLive(page);
+    dashboard.expectFailures(/status of 400/);
+    const scopes: (string | null)[] = [];
+    await page.route(`${provider.issuer}/token`, (route) => {
+      const scope = new URLSearchParams(route.request().postData() ?? "").get("scope");
+      scopes.push(scope);
+      return scope === null ? route.continue() : route.fulfill({ status: 400, headers: ANY_ORIGIN, json: { error: "invalid_scope" } });
+    });
+    await reloadWithExpiredToken(page);
+    await untilLive(page);
+    expect(scopes).toEqual(["openid", null]);
+  });
+
+  it("names the resource and the scope, and asks for consent only if a provider gives no refresh token without it", async () => {
+    await using strict = await TestProvider.start({ hasDefaultRules: true });
+    strict.accessTokenSeconds = 3600;
+    strict.users.set("q7Zr", { groups: ["support"], name: HOSTILE });
+    await using other = await startDashboard(strict, ["--oidc-scope", "openid offline_access", "--oidc-resource", RESOURCE]);
+    await ok(ROOT, `${other.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/support", scope: SUPPORT } });
+    const page = await other.open("#/streams");
+    const prompts: (string | null)[] = [];
+    page.on("request", (request) => {
+      const { pathname, searchParams } = new URL(request.url());
+      if (pathname === "/auth") prompts.push(searchParams.get("prompt"));
+    });
+    await press(page, "Sign in");
+    await Promise.all([page.waitForRequest(/prompt=consent/), answerProvider(page, "q7Zr")]);
+    await answerProvider(page, "q7Zr");
+    await page.getByRole("button", { name: `Signed in as ${HOSTILE}` }).waitFor();
+    expect(prompts).toEqual([null, "consent"]);
+    expect(page.url()).toBe(`${other.adminUrl}/#/streams`);
+
+    const before = await storedToken(page);
+    const [refresh] = await Promise.all([page.waitForRequest(`${strict.issuer}/token`), passMostOfAnHour(page)]);
+    expect(refresh.postDataJSON()).toMatchObject({ grant_type: "refresh_token", resource: RESOURCE, scope: "openid offline_access" });
+    await untilReplaced(page, before);
+    expect(await ok(await storedToken(page), `${other.adminUrl}/admin/identity`)).toMatchObject({ subject: "q7Zr" });
   });
 
   it("a provider that hangs holds up neither the page nor a pasted token", async () => {

@@ -121,6 +121,15 @@ describe("workers that pause a key after each 429", () => {
       { count: 3, tokens: ["ops"], subjects: ["second"] },
     ]);
   });
+
+  test("a summary names a provider's user", () => {
+    const { lines, auditLog } = open();
+    const caller = callerOf("oidc/ops", "q7Zr", "admin");
+    Object.assign(caller.grant ?? {}, { user: { name: "user@example.com" } });
+    for (let count = 0; count < OWN_LINES_MAX + 3; count++) auditLog.record(caller, { act: "redrive_job", name: "emails" }, "done");
+    auditLog.flush();
+    expect(lines.at(-1)?.fields).toMatchObject({ count: 3, subjects: ["q7Zr"], users: ["user@example.com"] });
+  });
 });
 
 test("routine acts share a row, and get their own lines again after a quiet period", () => {

@@ -12,6 +12,7 @@ export function describeIdentity(grant: Grant | null): typeof IdentityResponse.s
     auth: grant === null ? "off" : "required",
     id: grant?.token?.id ?? null,
     ...(grant?.subject != null && { subject: grant.subject }),
+    ...(grant?.user?.name != null && { user: grant.user.name }),
     ...showScope(grant?.scope ?? ROOT_SCOPE),
   };
 }

@@ -24,6 +24,7 @@ const Provider = t.Object(
     clientId: t.String({ description: "`--oidc-client-id`" }),
     audience: t.String({ description: "`--oidc-audience`" }),
     scope: t.String({ description: "`--oidc-scope`" }),
+    resource: t.Optional(t.String({ description: "`--oidc-resource`. Absent without that flag" })),
     metadata: Nullable(ProviderMetadata, "while the provider is down, or if it lacks a secure endpoint"),
   },
   { description: "The provider, and the dashboard's client there" },

@@ -15,6 +15,7 @@ export const AuditedAct = t.Object({
   protocol: text("`pico`, `durable_streams`, `admin`, `kafka` or `sqs`"),
   token: Nullable(text("The id of the caller's token, or of the one that signed it"), "without one, or if you may not list it"),
   subject: Nullable(text("The subject of a signed token, or a provider's user"), "if there is none"),
+  user: t.Optional(text("The login, address or name of a provider's user. Absent if their token has none, or if the caller is hidden")),
   isCallerHidden: t.Optional(t.Boolean({ description: "True if `token` and `subject` are null because you may not list that token" })),
   address: Nullable(text("The client's IP address"), "if it had disconnected"),
   outcome: text("`done`, or `unknown` if the request failed after it may have taken effect"),

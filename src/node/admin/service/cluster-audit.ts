@@ -24,9 +24,14 @@ export interface ClusterActs {
   readonly complete: boolean;
 }
 
+interface ActsRequest {
+  /** A node of 0.10.0 does not send it. That node would show a user's name even to a token from which it hides the caller. */
+  readonly withUsers?: boolean;
+}
+
 export class ClusterAudit {
   readonly log: AuditLog;
-  #cluster: { readonly core: NodeCore; readonly ask: PeerSender<object, { readonly json: string }> } | null = null;
+  #cluster: { readonly core: NodeCore; readonly ask: PeerSender<ActsRequest, { readonly json: string }> } | null = null;
 
   constructor(
     private readonly clock: Clock,
@@ -43,7 +48,11 @@ export class ClusterAudit {
   /** Call it for each core that the node opens. */
   attach(core: NodeCore): void {
     // The acts travel as text, because a member named `records` has a meaning between nodes.
-    this.#cluster = { core, ask: core.peers.define("recentActs", async () => ({ json: JSON.stringify(this.log.recentActs) })) };
+    const respond = async ({ withUsers = false }: ActsRequest) => {
+      const acts = this.log.recentActs;
+      return { json: JSON.stringify(withUsers ? acts : acts.map(({ user: _user, ...act }) => act)) };
+    };
+    this.#cluster = { core, ask: core.peers.define("recentActs", respond) };
   }
 
   async recentActs(): Promise<ClusterActs> {
@@ -54,7 +63,7 @@ export class ClusterAudit {
       if (sameRegistration(node, core.metadata.registration)) return ofNode(this.log.recentActs);
       const address = addresses.pico ?? addresses.durableStreams;
       if (address === null || core.router.isLost(node)) return null;
-      const reply = await ask({ kind: "elsewhere", address, node }, {}).catch(() => null);
+      const reply = await ask({ kind: "elsewhere", address, node }, { withUsers: true }).catch(() => null);
       return reply === null ? null : ofNode(JSON.parse(reply.json));
     });
     const parts = await Promise.all(asked);

@@ -57,8 +57,10 @@ export function confineActs(grant: Grant | null, acts: ClusterActs["acts"]): Act
     return !(grant.isConfined && act.act === "redrive_dead_letters");
   };
   return acts.filter(isVisible).map((entry) => {
+    const { user, ...listed } = toListed(entry);
     return {
-      ...toListed(entry),
+      ...listed,
+      ...(user !== undefined && mayList(entry.token) && { user }),
       // The earlier acts of the row may concern other tenants.
       ...(grant.isConfined && entry.hasSeveralTargets === true && { count: 1 }),
       ...(!mayList(entry.token) && { token: null, subject: null, isCallerHidden: true }),

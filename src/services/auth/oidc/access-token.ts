@@ -3,12 +3,12 @@
  * wrong anyway causes no request to the provider, and gets its 401 even while the provider is down.
  */
 import { decodeJwt, decodeProtectedHeader } from "jose";
-import type { OidcSettings } from "../../../domain/auth/oidc-settings.ts";
-import { SUBJECT_BYTES_MAX } from "../../../domain/auth/subject-header.ts";
-import { isObject } from "../../../lib/encoding/json-value.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { type OidcSettings, USER_TOKEN_BYTES_MAX } from "../../../domain/auth/oidc-settings.ts";
+import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
+import { type Claims, refusal, wrongClaim } from "./claims.ts";
 import { quote } from "./quote.ts";
-import { isValidSubject } from "./user-scope.ts";
+import { readRoles } from "./role-claim.ts";
+import { readUserName } from "./user-name.ts";
 
 /** With a symmetric algorithm, anyone could sign with the text of a public key. */
 export const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "Ed25519"];
@@ -17,27 +17,31 @@ const TYPES = /^(application\/)?(at\+)?jwt$/i;
 export const CLOCK_SKEW_MS = 30_000;
 /** The range of a `Date`. */
 const TIME_MS_MAX = 8.64e15;
+/** The standard allows 255 characters, but Dex encodes a whole LDAP name in a subject. */
+const USER_SUBJECT_BYTES_MAX = STREAM_NAME_BYTES_MAX;
+/** Entra's and Authentik's access tokens have one of these, and their ID tokens have none. */
+const ACCESS_TOKEN_CLAIMS = ["scp", "scope", "azp", "client_id"];
 
 export const OPAQUE_TOKEN_ADVICE = "a provider's token must be a signed JWT, which some send only if the sign-in names the audience";
 
-type Members = Readonly<Record<string, unknown>>;
-
 export interface AccessToken {
   readonly subject: string;
-  readonly roles: readonly string[];
+  /** A login, address or name for audit lines. Null if the token has none. */
+  readonly name: string | null;
+  /** Null if the token lacks the claim. */
+  readonly roles: readonly string[] | null;
   readonly issuedAtMs: number | null;
   readonly expiresAtMs: number;
 }
 
 /** Throws `unauthenticated`, with the name of the claim that is wrong. The result is not to be trusted until the signature is verified. */
 export function readAccessToken(text: string, settings: OidcSettings, nowMs: number): AccessToken {
+  checkSize(text);
   const { header, claims } = decode(text);
   checkHeader(header);
   if (claims.iss !== settings.issuer) throw wrongClaim("iss", claims.iss, `this server accepts only ${quote(settings.issuer)}`);
-  if (![claims.aud].flat().includes(settings.audience)) {
-    throw wrongClaim("aud", claims.aud, `set up the provider to send the audience ${quote(settings.audience)} in its access tokens`);
-  }
-  checkKind(claims);
+  checkAudience(claims, settings);
+  checkKind(claims, settings);
   if (claims.cnf !== undefined)
     throw refusal("the token's claim cnf binds it to a key, which this server cannot check; use a bearer token");
   const expiresAtMs = timeOf(claims, "exp");
@@ -46,11 +50,22 @@ export function readAccessToken(text: string, settings: OidcSettings, nowMs: num
   if ((timeOf(claims, "nbf") ?? 0) > nowMs + CLOCK_SKEW_MS) {
     throw wrongClaim("nbf", claims.nbf, "that is in the future, so check the clocks of the provider and this node");
   }
-  const subject = claims.sub;
-  if (typeof subject !== "string" || !isValidSubject(subject)) {
-    throw wrongClaim("sub", subject, `it must be valid as one segment of a stream's name, with at most ${SUBJECT_BYTES_MAX} bytes`);
+  return {
+    subject: subjectOf(claims),
+    name: readUserName(claims),
+    roles: readRoles(claims, settings.rolesClaim),
+    issuedAtMs: timeOf(claims, "iat"),
+    expiresAtMs,
+  };
+}
+
+/** Returns when a JWT says that it expires, or null if it names no valid time. Verifies nothing. */
+export function claimedExpiryOf(text: string): number | null {
+  try {
+    return timeOf(decodeJwt(text), "exp");
+  } catch {
+    return null;
   }
-  return { subject, roles: rolesOf(claims, settings.rolesClaim), issuedAtMs: timeOf(claims, "iat"), expiresAtMs };
 }
 
 /** Whether a JWT says who issued it, which this server's own never do. Verifies nothing. */
@@ -62,7 +77,13 @@ export function namesIssuer(text: string): boolean {
   }
 }
 
-function decode(text: string): { readonly header: Members; readonly claims: Members } {
+function checkSize({ length }: string): void {
+  if (length <= USER_TOKEN_BYTES_MAX) return;
+  const remedy = "set up the provider to send only the roles that this application needs";
+  throw refusal(`the token has ${length} bytes, and the limit is ${USER_TOKEN_BYTES_MAX}; ${remedy}`);
+}
+
+function decode(text: string): { readonly header: Claims; readonly claims: Claims } {
   try {
     return { header: decodeProtectedHeader(text), claims: decodeJwt(text) };
   } catch {
@@ -70,7 +91,7 @@ function decode(text: string): { readonly header: Members; readonly claims: Memb
   }
 }
 
-function checkHeader({ alg, typ, crit }: Members): void {
+function checkHeader({ alg, typ, crit }: Claims): void {
   if (typeof alg !== "string" || !ALGORITHMS.includes(alg)) {
     throw refusal(`the token's header alg is ${quote(alg)}; set up the provider to sign with an asymmetric key, such as RS256 or ES256`);
   }
@@ -80,41 +101,41 @@ function checkHeader({ alg, typ, crit }: Members): void {
   if (crit !== undefined) throw refusal(`the token's header crit is ${quote(crit)}; this server supports no extensions`);
 }
 
-/**
- * ID tokens and logout tokens have the same key, and often the same header. Their audience is a client's id, so they get here only if
- * ours is one too. Keycloak marks them with `typ`, and Cognito with `token_use`. Some access tokens have a `nonce`, so that is no mark.
- */
-function checkKind(claims: Members): void {
-  const mark =
-    ["at_hash", "c_hash", "events"].find((name) => claims[name] !== undefined) ??
-    ["typ", "token_use"].find((name) => claims[name] === "ID" || claims[name] === "id");
+function checkAudience({ aud }: Claims, { audience }: OidcSettings): void {
+  if ([aud].flat().includes(audience)) return;
+  const hint = aud === undefined ? ". Some do that only if the sign-in has the parameter resource, which --oidc-resource sets" : "";
+  throw wrongClaim("aud", aud, `set up the provider to send the audience ${quote(audience)} in its access tokens${hint}`);
+}
+
+/** ID tokens and logout tokens have the same key, often the same header, and with some providers the same audience. */
+function checkKind(claims: Claims, { audience, clientId }: OidcSettings): void {
+  const mark = findOtherKindMark(claims);
   if (mark !== undefined) throw wrongClaim(mark, claims[mark], "that marks an ID token or a logout token, so send an access token instead");
+  // Every ID token of the dashboard then has the right audience, and some have no mark.
+  if (audience !== clientId || ACCESS_TOKEN_CLAIMS.some((name) => claims[name] !== undefined)) return;
+  const problem = `the token may be an ID token, because its audience is a client's id and it has none of the claims ${ACCESS_TOKEN_CLAIMS.join(", ")}`;
+  throw refusal(`${problem}; send an access token, or give the provider's access tokens an audience other than --oidc-client-id`);
+}
+
+/** Returns the claim that marks an ID token or a logout token. Some access tokens have a `nonce`, so that is no mark. */
+function findOtherKindMark(claims: Claims): string | undefined {
+  // Dex's access tokens have `at_hash` too. Zitadel's ID tokens have our audience, and differ from those by `auth_time`.
+  if (claims.at_hash !== undefined && claims.auth_time !== undefined) return "at_hash";
+  // Keycloak sets `typ`, and Cognito `token_use`.
+  const declared = ["typ", "token_use"].find((name) => /^(id|logout)$/i.test(typeof claims[name] === "string" ? claims[name] : ""));
+  return declared ?? ["c_hash", "events"].find((name) => claims[name] !== undefined);
+}
+
+/** Whether a scope can hold the subject depends on the user's role, so `user-scope.ts` checks that. */
+function subjectOf({ sub }: Claims): string {
+  if (typeof sub === "string" && /^[^\p{Cc}\p{Cs}]+$/u.test(sub) && Buffer.byteLength(sub) <= USER_SUBJECT_BYTES_MAX) return sub;
+  throw wrongClaim("sub", sub, `it must be text of 1 to ${USER_SUBJECT_BYTES_MAX} bytes, without control characters`);
 }
 
 /** Returns null if the claim is absent. */
-function timeOf(claims: Members, name: string): number | null {
+function timeOf(claims: Claims, name: string): number | null {
   const seconds = claims[name];
   if (seconds === undefined) return null;
   if (typeof seconds === "number" && Math.abs(seconds * 1000) <= TIME_MS_MAX) return Math.floor(seconds * 1000);
   throw wrongClaim(name, seconds, "it must be a time in Unix seconds");
-}
-
-/** The exact name comes first, because it may be a URL with dots. */
-function rolesOf(claims: Members, name: string): readonly string[] {
-  const value = memberOf(claims, name) ?? name.split(".").reduce<unknown>(memberOf, claims) ?? [];
-  const roles: readonly unknown[] = [value].flat();
-  if (roles.every((role) => typeof role === "string")) return roles;
-  throw wrongClaim(name, value, "--oidc-roles must name a claim that has a string or a list of strings");
-}
-
-function memberOf(value: unknown, name: string): unknown {
-  return isObject(value) && Object.hasOwn(value, name) ? value[name] : undefined;
-}
-
-function wrongClaim(name: string, value: unknown, remedy: string): PicoError {
-  return refusal(`the token's claim ${name} is ${quote(value)}; ${remedy}`);
-}
-
-export function refusal(message: string): PicoError {
-  return new PicoError("unauthenticated", message);
 }

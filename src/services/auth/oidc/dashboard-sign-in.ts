@@ -26,6 +26,7 @@ export interface SignInDescription {
   readonly clientId: string;
   readonly audience: string;
   readonly scope: string;
+  readonly resource?: string;
   /** Null while the provider is down, or if it lacks an endpoint. */
   readonly metadata: ProviderMetadata | null;
 }
@@ -45,8 +46,9 @@ export class DashboardSignIn {
 
   async describe(): Promise<SignInDescription> {
     await this.refresh();
-    const { issuer, clientId, audience, scope = SIGN_IN_SCOPE_DEFAULT } = this.settings;
-    return { issuer, clientId, audience, scope, metadata: this.provider.isFailing ? null : this.#metadata };
+    const { issuer, clientId, audience, scope = SIGN_IN_SCOPE_DEFAULT, resource } = this.settings;
+    const metadata = this.provider.isFailing ? null : this.#metadata;
+    return { issuer, clientId, audience, scope, ...(resource !== undefined && { resource }), metadata };
   }
 
   /** Asks the provider again unless that was done recently, and waits at most `PROVIDER_WAIT_MS`. */

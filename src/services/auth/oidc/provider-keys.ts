@@ -7,7 +7,8 @@ import type { Timer } from "../../../lib/clock.ts";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { messageOf, unavailable } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { ALGORITHMS, CLOCK_SKEW_MS, refusal } from "./access-token.ts";
+import { ALGORITHMS, CLOCK_SKEW_MS } from "./access-token.ts";
+import { refusal } from "./claims.ts";
 import { type DiscoveryDeps, discover } from "./discovery.ts";
 
 export const FETCH_INTERVAL_MS = 30_000;

@@ -2,7 +2,7 @@
 import { type Matcher, textOf, withText } from "../../../domain/auth/matcher.ts";
 import { USERS_TOKEN_ID } from "../../../domain/auth/oidc-settings.ts";
 import type { Scope } from "../../../domain/auth/scope.ts";
-import { SUBJECT_BYTES_MAX } from "../../../domain/auth/subject-header.ts";
+import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 
 const PLACEHOLDER = "{sub}";
@@ -13,10 +13,17 @@ export function tokenIdsOf(roles: readonly string[]): string[] {
   return [...roles.map((role) => ROLE_ID_PREFIX + role).sort(), USERS_TOKEN_ID];
 }
 
-/** A user named like the placeholder could issue a token that gives every user's streams away. */
-export function isValidSubject(subject: string): boolean {
-  const isSegment = !/^\.{0,2}$|[/\p{Cc}\p{Cs}]/u.test(subject);
-  return isSegment && !subject.includes(PLACEHOLDER) && Buffer.byteLength(subject) <= SUBJECT_BYTES_MAX;
+/** Says why the scope cannot hold this subject. Returns null if it can, as any scope without the placeholder does. */
+export function findSubjectProblem({ streams, consumerGroups = [], tokens }: Scope, subject: string): string | null {
+  const texts = [...streams, ...consumerGroups, ...tokens].map(textOf).filter((text) => text.includes(PLACEHOLDER));
+  if (texts.length === 0) return null;
+  const problem = `has ${PLACEHOLDER} as one segment of a name`;
+  if (subject.includes("/")) return `${problem}, and the subject has a slash`;
+  if (subject === "." || subject === "..") return `${problem}, and the subject is no valid segment`;
+  // Such a user could issue a token that gives every user's streams away.
+  if (subject.includes(PLACEHOLDER)) return `${problem}, and the subject contains ${PLACEHOLDER} itself`;
+  const isTooLong = texts.some((text) => Buffer.byteLength(fillText(text, subject)) > STREAM_NAME_BYTES_MAX);
+  return isTooLong ? `${problem}, which would then have more than ${STREAM_NAME_BYTES_MAX} bytes` : null;
 }
 
 /** Throws `bad_request` if a token that is being issued is meant for users, and is not safe for them. */
@@ -38,9 +45,7 @@ export function findScopeProblem(id: string, { streams, consumerGroups = [], tok
 }
 
 export function fillScope(scope: Scope, subject: string, userExpiresAtMs: number): Scope {
-  // A function, because `$` has a meaning in a replacement string.
-  const fillText = (text: string): string => text.replaceAll(PLACEHOLDER, () => subject);
-  const fill = <Kind extends Matcher>(matcher: Kind): Kind => withText(matcher, fillText(textOf(matcher)));
+  const fill = <Kind extends Matcher>(matcher: Kind): Kind => withText(matcher, fillText(textOf(matcher), subject));
   const expiresAtMs = Math.min(userExpiresAtMs, scope.expiresAtMs ?? userExpiresAtMs);
   const consumerGroups = scope.consumerGroups?.map(fill);
   return {
@@ -50,6 +55,11 @@ export function fillScope(scope: Scope, subject: string, userExpiresAtMs: number
     expiresAtMs,
     ...(consumerGroups && { consumerGroups }),
   };
+}
+
+function fillText(text: string, subject: string): string {
+  // A function, because `$` has a meaning in a replacement string.
+  return text.replaceAll(PLACEHOLDER, () => subject);
 }
 
 /** The last segment of plain text is open: with the text `/users/{sub}`, user `1` would match `/users/12`. */

@@ -1,10 +1,12 @@
 /** A provider's users on several nodes, on other protocols, and in a node's process. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { scopeOfRole } from "../../../../src/domain/auth/roles.ts";
 import { AUDIENCES } from "../../../../src/domain/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
+import { PeerChannel } from "../../../../src/services/ownership/peer-channel.ts";
+import { decodePeerMessage, encodePeerMessage } from "../../../../src/services/ownership/peer-format.ts";
 import { startKafkaNode } from "../../../api/kafka/support/nodes.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
@@ -78,6 +80,37 @@ test("an audit line names the user and the token that gave the right", async () 
   expect(findLine()?.fields).toMatchObject({ token: "oidc", subject: "carol" });
 });
 
+test("an act has its user's name after a redirect and after forwarding, also with a token of 60 KB", async () => {
+  const user = 'a "name"\nact=delete';
+  const token = await provider.accessToken("q7Zr", { claims: { name: user, groups: ["r".repeat(45_000)] } });
+  for (const [owner, other, name] of [
+    [forwarding, redirecting, "by-redirect"],
+    [redirecting, forwarding, "by-proxy"],
+  ] as const) {
+    await ok(token, `${owner.pico}/${name}`, { method: "PUT" });
+    await ok(token, `${other.pico}/${name}`, { method: "DELETE" });
+    const findLine = () => lines.find(({ fields }) => fields.name === `/users/q7Zr/${name}` && fields.act === "delete");
+    await eventually(() => findLine() !== undefined);
+    expect(findLine()?.fields).toMatchObject({ subject: "q7Zr", user });
+    const { acts } = await ok(ROOT, `${other.admin}/admin/audit`);
+    expect(acts).toContainEqual(expect.objectContaining({ name: `/users/q7Zr/${name}`, user }));
+  }
+});
+
+test("a node that asks for acts as 0.10.0 does gets no user's name, because it would not hide it", async () => {
+  const token = await provider.accessToken("q7Zr", { claims: { email: "user@example.com" } });
+  for (const method of ["PUT", "DELETE"]) await ok(token, `${forwarding.pico}/asked`, { method });
+  const { serve } = PeerChannel.prototype;
+  using _ = spyOn(PeerChannel.prototype, "serve").mockImplementation(function (this: PeerChannel, bytes, ...rest) {
+    const { type } = decodePeerMessage<{ type: string }>(bytes);
+    return serve.call(this, type === "recentActs" ? encodePeerMessage({ type }) : bytes, ...rest);
+  });
+  const { acts } = await ok(ROOT, `${redirecting.admin}/admin/audit`);
+  const act = acts.find(({ name }: { name: string }) => name === "/users/q7Zr/asked");
+  expect(act).toMatchObject({ subject: "q7Zr" });
+  expect(act).not.toHaveProperty("user");
+});
+
 test("Kafka and SQS say that they take no provider's token, even if the node knows it", async () => {
   await using node = await startKafkaNode({ auth: authWith(provider), sqs: { listen: { host: "127.0.0.1", port: 0 } } });
   await issue(node.http, { ...OWN_STREAMS, audiences: ["pico", "kafka"] }, "oidc");
@@ -118,7 +151,7 @@ async function filesLoadedWith(oidc: object | undefined): Promise<string[]> {
   const child = Bun.spawn([process.execPath, "--eval", code], { cwd: REPOSITORY, stdio: ["ignore", "pipe", "inherit"] });
   const loaded = (await child.stdout.text()).split("\n").map((path) => path.slice(REPOSITORY.length));
   expect(await child.exited).toBe(0);
-  return loaded.filter((path) => /^\/src\/.*\/(oidc\/|oidc\.ts|provider-connection\.ts)/.test(path));
+  return loaded.filter((path) => /^\/src\/.*\/(oidc\/|oidc\.ts|provider-connection\.ts|request-header-limit\.ts)/.test(path));
 }
 
 test(

@@ -1,5 +1,6 @@
 /** What the users of a real provider may do on one node. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
+import { DurableStreamsClient, PicoClient } from "../../../../src/client/index.ts";
 import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import { durableStreamsOperations } from "../../../../src/node/admin/openapi/streams/durable-streams.ts";
 import { picoOperations } from "../../../../src/node/admin/openapi/streams/pico.ts";
@@ -65,6 +66,38 @@ test("a user without any token is told which claim and tokens decide", async () 
   expect(await refusalOf(await withRoles("ann", "sales"), `${node.pico}/shared`)).toMatch(
     /^401 user "ann" has no rights here: the token's claim groups has \["sales"\].*oidc\/ROLE/,
   );
+});
+
+test("a user whose token lacks their roles is told so by each refusal", async () => {
+  const token = await provider.accessToken("ann");
+  const cause = "the access token lacks the claim groups, in which --oidc-roles expects the user's roles";
+  expect(await refusalOf(token, `${node.pico}/shared`)).toContain(cause);
+  await issue(node, OWN_STREAMS, "oidc");
+  for (const url of [`${node.pico}/shared`, `${node.pico}/_sys/queues`, `${node.admin}/admin/identity`]) {
+    expect(await refusalOf(token, url)).toContain(`No role applies, because ${cause}`);
+  }
+});
+
+test("both clients learn who they are, with a token of 60 KB", async () => {
+  await issue(node, OWN_STREAMS, "oidc");
+  const token = await provider.accessToken("ann", { claims: { email: "user@example.com", groups: ["r".repeat(45_000)] } });
+  for (const client of [new PicoClient({ url: node.pico, token }), new DurableStreamsClient({ url: node.durableStreams, token })]) {
+    expect(await client.identity()).toEqual({ id: "oidc", subject: "ann", user: "user@example.com" });
+  }
+  expect(await new PicoClient({ url: node.pico, token: ROOT }).identity()).toEqual({ id: "root", subject: null, user: null });
+});
+
+test("an act shows its user's name only to a token that may see the caller", async () => {
+  await issue(node, OWN_STREAMS, "oidc");
+  const token = await provider.accessToken("q7Zr", { claims: { preferred_username: "user@example.com" } });
+  for (const method of ["PUT", "DELETE"]) await ok(token, `${node.pico}/users/q7Zr/named`, { method });
+  const viewer = await issue(node, { ...VIEWER, groups: { admin: { read: true } } }, "viewer");
+  const actFor = async (caller: string) =>
+    (await ok(caller, `${node.admin}/admin/audit`)).acts.find(({ name }: { name: string }) => name === "/users/q7Zr/named");
+  expect(await actFor(ROOT)).toMatchObject({ subject: "q7Zr", user: "user@example.com" });
+  const hidden = await actFor(viewer);
+  expect(hidden).toMatchObject({ isCallerHidden: true });
+  expect(hidden).not.toHaveProperty("user");
 });
 
 test("the first role by id applies, also when tokens are issued and revoked after the user's first request", async () => {

@@ -65,10 +65,11 @@ const nowSeconds = () => Math.floor(Date.now() / 1000);
 test("a refusal names the claim or the header that is wrong, and needs no keys", async () => {
   using node = await start();
   const valid = { iss: provider.issuer, aud: provider.audience, sub: "ann", exp: nowSeconds() + 3600 };
-  const badSubjects = [undefined, 7, "", "a/b", ".", "..", "a\nb", "\ud800", "{sub}", "é".repeat(129)];
+  const badSubjects = [undefined, 7, "", "a\nb", "\ud800", "é".repeat(513)];
   const cases: (readonly [Promise<string> | string, string])[] = [
     [provider.accessToken("ann", { audience: "billing" }), 'claim aud is "billing"'],
     [provider.sign({ aud: undefined }), "claim aud is missing"],
+    [provider.sign({ aud: undefined }), "--oidc-resource"],
     [provider.sign({ aud: ["account", "picomq2"] }), 'claim aud is ["account","picomq2"]'],
     [provider.sign({ iss: `${provider.issuer}/` }), `claim iss is "${provider.issuer}/"`],
     [provider.sign({ exp: undefined }), "claim exp is missing"],
@@ -78,8 +79,13 @@ test("a refusal names the claim or the header that is wrong, and needs no keys",
     [provider.sign({ nbf: nowSeconds() + 3600 }), "claim nbf"],
     [provider.sign({ cnf: { jkt: "thumbprint" } }), "claim cnf"],
     [provider.sign({ groups: { ops: true } }), 'claim groups is {"ops":true}'],
+    [provider.sign({ groups: { account: { roles: ["ops"] } } }), "claim groups is"],
+    [provider.sign({ _claim_names: { groups: "src1" } }), "has left the claim groups out of the token"],
+    [provider.sign({ hasgroups: true }), "has left the claim groups out of the token"],
+    [provider.sign({ groups: ["r".repeat(50_000)] }), "bytes, and the limit is 65536"],
+    [provider.sign({ typ: "Logout" }), "claim typ"],
     [provider.sign({}, { typ: "logout+jwt" }), 'header typ is "logout+jwt"'],
-    [provider.sign({ at_hash: "hash" }), "claim at_hash"],
+    [provider.sign({ at_hash: "hash", auth_time: 1000 }), "claim at_hash"],
     [provider.sign({ c_hash: "hash" }), "claim c_hash"],
     [provider.sign({ typ: "ID" }), "claim typ"],
     [provider.sign({ token_use: "id" }), "claim token_use"],
@@ -136,11 +142,56 @@ test.each([
   ["a.b", { "a.b": ["other"], a: { b: ["ops"] } }, "oidc"],
   ["role", { role: "ops" }, "oidc/ops"],
   ["role", { role: null }, "oidc"],
+  ["role", { role: [null, 7, ["ops"]] }, "oidc/ops"],
+  ["role", { role: { ops: { "1": "example.com" } } }, "oidc/ops"],
+  ["role", { role: {} }, "oidc"],
+  ["roles", { roles: ["ops"], _claim_names: { groups: "src1" }, hasgroups: true }, "oidc/ops"],
+  ["resource_access.pico.example.com.roles", { resource_access: { "pico.example.com": { roles: ["ops"] } } }, "oidc/ops"],
+  ["https://example.com/claims.roles", { "https://example.com/claims": { roles: ["ops"] } }, "oidc/ops"],
   ["constructor.name", {}, "oidc"],
 ])("with the roles claim %s, the claims %j select %s", async (name, claims, id) => {
   using node = await start(name);
   await node.issue("oidc/ops");
   expect(await node.outcomeOf(await provider.sign(claims))).toBe(id);
+});
+
+test.each([
+  ["samlp|corp|staff/1", "has a slash"],
+  [".", "no valid segment"],
+  ["..", "no valid segment"],
+  ["{sub}", "contains {sub} itself"],
+  ["é".repeat(510), "more than 1024 bytes"],
+])("subject %# gets in, unless the scope has to hold it", async (sub, cause) => {
+  using node = await start();
+  await node.issue("oidc/ops", { ...OWN_STREAMS, streams: [{ prefix: "/orders/" }] });
+  await node.issue("oidc/reader", { ...OWN_STREAMS, streams: [{ prefix: "/orders/" }], consumerGroups: [{ prefix: "/groups/{sub}/" }] });
+  expect(await node.authenticate(await provider.sign({ sub, groups: ["ops"] }))).toMatchObject({ subject: sub });
+  for (const groups of [[], ["reader"]]) {
+    const outcome = await node.outcomeOf(await provider.sign({ sub, groups }));
+    expect(outcome).toMatch(/^unauthenticated: the scope of token "oidc.*" cannot hold the subject/);
+    expect(outcome).toContain(cause);
+  }
+});
+
+test.each([
+  [{ name: "Display Name", email: "user@example.com", preferred_username: "login" }, "login"],
+  [{ name: "Display Name", email: "user@example.com", preferred_username: " " }, "user@example.com"],
+  [{ name: "Display Name", email: "other@example.com", email_verified: false }, "Display Name"],
+  [{ name: { first: "a" }, oid: "0b5f6c1e" }, "0b5f6c1e"],
+  [{ name: `${"a".repeat(255)}😀` }, `${"a".repeat(255)}\ufffd`],
+  [{}, null],
+])("claims %# give the user their name", async (claims, name) => {
+  using node = await start();
+  expect((await node.authenticate(await provider.sign(claims))).user?.name).toBe(name);
+});
+
+test("a redirect keeps the user's name, and the URL of a payload lacks it", async () => {
+  using node = await start();
+  const direct = await node.authenticate(await provider.sign({ email: "user@example.com" }));
+  const signer = new Signer(node.authenticator, node.clock);
+  const nameIn = async (token: string) => (await node.authenticator.authenticate(token, "pico", () => "request")).user?.name;
+  expect(await nameIn(await signer.signRedirect(direct, "request"))).toBe("user@example.com");
+  expect(await nameIn((await signer.signRequest(direct, "request", 60_000)).token)).toBeNull();
 });
 
 test("a role's expired token gives way to the next one before it is removed", async () => {
