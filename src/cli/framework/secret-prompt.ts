@@ -1,5 +1,6 @@
 /** Asks for a secret at a terminal, without showing what is typed. */
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { KIB } from "../../lib/units.ts";
 import type { ProgramProcess } from "./program-process.ts";
 
 const CTRL_C = 0x03;
@@ -7,7 +8,8 @@ const CTRL_U = 0x15;
 /** Ctrl-D, line feed and carriage return. */
 const END_KEYS = [0x04, 0x0a, 0x0d];
 const BACKSPACE_KEYS = [0x08, 0x7f];
-const SECRET_BYTES_MAX = 8192;
+/** More than a provider's token may have, so that one that is too large is reported as such. */
+const SECRET_BYTES_MAX = 128 * KIB;
 
 /** Returns the line, or null after Ctrl-C, which raw mode delivers as a key instead of a signal. */
 export async function promptSecret({ input, errors }: ProgramProcess, prompt: string): Promise<string | null> {

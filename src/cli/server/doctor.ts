@@ -5,6 +5,8 @@ import { formatCount } from "../../lib/format-count.ts";
 import { runChecks } from "../../node/ops/doctor/doctor.ts";
 import type { Finding } from "../../node/ops/doctor/finding.ts";
 import type { CommandDetails } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { hasColors, paint } from "../framework/terminal-text.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";
 import { readServeSettings } from "./serve-settings.ts";
@@ -12,6 +14,14 @@ import { readServeSettings } from "./serve-settings.ts";
 const COLORS = { ok: "green", warn: "yellow", fail: "red" } as const;
 const LEVEL_WIDTH = 4;
 const WHAT_WIDTH = 20;
+
+interface Verdicts {
+  readonly passed: string;
+  readonly failed: string;
+}
+
+const NODE_VERDICTS: Verdicts = { passed: "pico serve can run here", failed: "pico serve cannot run well here" };
+const TOKEN_VERDICTS: Verdicts = { passed: "the token is accepted", failed: "the token is refused" };
 
 export const DOCTOR_COMMAND: CommandDetails = {
   description: [
@@ -21,34 +31,50 @@ export const DOCTOR_COMMAND: CommandDetails = {
       "a bucket. You can run it while the node is running, as the same user.",
     "Prints one line per check: ok, warn or fail, the name of the check, the result, and a remedy for any problem. A summary goes to " +
       "stderr. Exits with 1 if a check fails.",
+    "With --user-token, it says why a node with these flags refuses that token, or which scope the user gets.",
   ],
   operands: [],
-  flags: SERVE_FLAGS,
+  flags: [
+    defineCallFlag(
+      "--user-token",
+      "TOKEN",
+      "check only this access token of an OpenID Connect provider's user; - reads it from stdin",
+      null,
+    ),
+    ...SERVE_FLAGS,
+  ],
   isClient: false,
   examples: [
     { line: "pico doctor", description: "check the default configuration" },
     { line: "pico doctor --data-dir /var/lib/pico --listen 127.0.0.1:8080", description: "check a node that runs with these flags" },
+    { line: "pico doctor --user-token - < user.jwt", description: "find out why a user cannot sign in" },
   ],
   async run({ values, self }) {
     const settings = readServeSettings(values, self.workingDirectory, self);
+    const userToken = values.text("--user-token");
+    const findings =
+      userToken === null
+        ? runChecks(settings, self.clock)
+        : await (await import("./doctor-user-token.ts")).startUserTokenChecks(userToken, settings, self);
+    if (findings === null) return EXIT_CODE_INTERRUPTED;
     const isColored = hasColors(self.environment, self.isOutputTerminal);
     const counts = { ok: 0, warn: 0, fail: 0 };
     const unchecked: string[] = [];
-    for await (const finding of runChecks(settings, self.clock)) {
+    for await (const finding of findings) {
       counts[finding.level] += 1;
       if (finding.unchecked !== undefined) unchecked.push(finding.unchecked);
       await self.output.write(utf8Encoder.encode(lineOf(finding, isColored)));
     }
-    self.errors.write(`${summarize(counts, unchecked)}\n`);
+    self.errors.write(`${summarize(counts, unchecked, userToken === null ? NODE_VERDICTS : TOKEN_VERDICTS)}\n`);
     return counts.fail > 0 ? 1 : 0;
   },
 };
 
-function summarize({ warn, fail }: Readonly<Record<Finding["level"], number>>, unchecked: readonly string[]): string {
+function summarize({ warn, fail }: Readonly<Record<Finding["level"], number>>, unchecked: readonly string[], verdicts: Verdicts): string {
   const warnings = warn === 0 ? "" : `, ${formatCount(warn, "warning")}`;
-  if (fail > 0) return `${formatCount(fail, "failure")}${warnings}: pico serve cannot run well here`;
-  if (unchecked.length === 0) return `pico serve can run here${warnings}`;
-  return `pico serve can run here as far as checked${warnings}; not checked: ${unchecked.join(" and ")}`;
+  if (fail > 0) return `${formatCount(fail, "failure")}${warnings}: ${verdicts.failed}`;
+  if (unchecked.length === 0) return `${verdicts.passed}${warnings}`;
+  return `${verdicts.passed} as far as checked${warnings}; not checked: ${unchecked.join(" and ")}`;
 }
 
 function lineOf({ level, what, detail }: Finding, isColored: boolean): string {

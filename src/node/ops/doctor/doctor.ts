@@ -18,6 +18,8 @@
  * - `tls.ts`: the certificate, its key and the trusted roots.
  * - `oidc.ts`: the OpenID Connect provider's discovery document and keys.
  * - `system.ts`: open files, and the clock.
+ *
+ * `user-token.ts` runs instead of these, for the token of one user.
  */
 
 import { join } from "node:path";
