@@ -199,6 +199,16 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         900,
       ),
     ],
+    [program("simulation of erasures, 1,000 seeds", "test/simulation/run.ts", ["--erasures", "--seeds", "1000"], 1000, 60)],
+    [
+      program(
+        "simulation of erasures in clusters, 1,000 seeds",
+        "test/simulation/run.ts",
+        ["--erasures", "--cluster", "--seeds", "1000"],
+        1000,
+        120,
+      ),
+    ],
     ["redirect", "proxy"].flatMap((routing) => [
       program(`Pico protocol, secure, routing by ${routing}`, "test/e2e/pico/run.ts", ["--through", routing, "--secure"], 133, 5),
       program(
@@ -343,6 +353,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("chaos: queues, 5 minutes", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "300"], 14, 15)],
     [program("chaos: 5,000 jobs in Python", "test/e2e/cluster/queues/python-chaos.ts", [], 6, 20)],
     [program("chaos: the outbox, 10 minutes", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "600"], 7, 25)],
+    [program("chaos: erasures, 10 minutes", "test/e2e/cluster/erasure/chaos.ts", ["--seconds", "600"], 5, 30)],
     [program("chaos: Kafka's consumer protocol", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "300", "--consumer-protocol"], 8, 20)],
     [program("chaos: Kafka clients, 10 minutes", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "600"], 8, 25)],
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],

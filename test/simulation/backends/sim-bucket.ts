@@ -11,6 +11,7 @@ import { checksum64 } from "../../../src/lib/checksum.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { WALL_ORIGIN_MS } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
+import { LateCreates } from "./late-creates.ts";
 import { TemporaryFiles } from "./temporary-files.ts";
 
 interface StoredObject {
@@ -26,8 +27,7 @@ export class SimBucket {
   /** While true, creates fail for lack of space. */
   isFull = false;
   refusesDeletes = false;
-  /** The keys whose last create arrived after its caller had given up. */
-  readonly lateKeys = new Set<string>();
+  readonly lateCreates: LateCreates;
   readonly temporaryFiles: TemporaryFiles;
   /** Set by a `SimVolume`. */
   freeBytes = (): number => Number.POSITIVE_INFINITY;
@@ -44,6 +44,7 @@ export class SimBucket {
   onReuse: (key: string, bytes: Uint8Array) => void = () => {};
 
   constructor(private readonly world: World) {
+    this.lateCreates = new LateCreates(world);
     this.temporaryFiles = new TemporaryFiles(world);
   }
 
@@ -85,8 +86,7 @@ export class SimBucket {
     // A delayed request arrived after its caller had timed out and the key had been deleted.
     if (before !== undefined) this.world.trace.count(`fault store ${key.split("/")[1]} created late, after its delete`);
     this.#created.set(key, checksum);
-    if (isLate) this.lateKeys.add(key);
-    else this.lateKeys.delete(key);
+    this.lateCreates.noteCreate(key, isLate);
     this.#objects.set(key, { bytes: bytes.slice(), modifiedMs: Math.floor(WALL_ORIGIN_MS + this.world.nowMs) });
     this.#sortedKeys = null;
     this.onCreate(key, bytes);
@@ -134,6 +134,7 @@ export class SimBucket {
         this.world.trace.count("fault store delete rejected");
         return { key, deleted: false, code: "SlowDown", message: "reduce your request rate" };
       }
+      this.lateCreates.noteDelete(key);
       const object = this.#objects.get(key);
       if (object !== undefined) {
         this.onDelete(key, object.bytes);

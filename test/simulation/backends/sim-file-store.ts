@@ -5,22 +5,24 @@ import type { DeleteOutcome, Digest, ListPage } from "../../../src/io/storage/ob
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import type { FileStore } from "../../../src/services/export/file-service.ts";
 import { type FileRow, readParquetRows, readRows } from "../model/file-rows.ts";
+import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
+import { LateCreates } from "./late-creates.ts";
 import type { ServiceLink } from "./service-link.ts";
 import { TemporaryFiles } from "./temporary-files.ts";
 
 export class SimFileRoot {
   readonly files = new Map<string, Uint8Array>();
-  /** The keys whose last create arrived after its caller had given up. */
-  readonly lateKeys = new Set<string>();
+  readonly lateCreates: LateCreates;
   readonly temporaryFiles: TemporaryFiles;
   refusesDeletes = false;
   /** Called after a file of records is created. */
-  onCreate: (key: string, rows: readonly FileRow[]) => void = () => {};
+  onCreate: (key: string, rows: readonly FileRow[], writer: SimProcess) => void = () => {};
   /** Called before a file is deleted. */
   onDelete: (key: string) => void = () => {};
 
   constructor(world: World) {
+    this.lateCreates = new LateCreates(world);
     this.temporaryFiles = new TemporaryFiles(world);
   }
 }
@@ -36,7 +38,7 @@ export class SimFileStore implements FileStore {
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
     const bytes = concatBytes(await Array.fromAsync(verifiedChunks(chunks, digest)));
     const rows = key.endsWith(".parquet") ? await readParquetRows(bytes) : readRows(bytes);
-    return this.create(key, bytes, () => this.root.onCreate(key, rows));
+    return this.create(key, bytes, () => this.root.onCreate(key, rows, this.link.process));
   }
 
   create(key: string, bytes: Uint8Array, onCreate = () => {}): Promise<"created" | "exists"> {
@@ -44,8 +46,7 @@ export class SimFileStore implements FileStore {
     const create = (isLate: boolean): "created" | "exists" => {
       if (root.files.has(key)) return "exists";
       root.files.set(key, bytes);
-      if (isLate) root.lateKeys.add(key);
-      else root.lateKeys.delete(key);
+      root.lateCreates.noteCreate(key, isLate);
       onCreate();
       return "created";
     };
@@ -77,13 +78,14 @@ export class SimFileStore implements FileStore {
       keys.map((key): DeleteOutcome => {
         if (this.root.refusesDeletes) return { key, deleted: false, code: "AccessDenied", message: "the policy allows no deletes" };
         this.root.onDelete(key);
+        this.root.lateCreates.noteDelete(key);
         this.root.files.delete(key);
         return { key, deleted: true };
       }),
     );
   }
 
-  removeAbandoned(): Promise<void> {
+  removeAbandoned(): Promise<boolean> {
     return this.root.temporaryFiles.removeThrough(this.link);
   }
 }

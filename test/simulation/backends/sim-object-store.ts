@@ -64,7 +64,7 @@ export class SimObjectStore implements ObjectStore {
     });
   }
 
-  removeAbandoned(): Promise<void> {
+  removeAbandoned(): Promise<boolean> {
     return this.bucket.temporaryFiles.removeThrough(this.link);
   }
 

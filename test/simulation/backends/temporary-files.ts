@@ -20,10 +20,12 @@ export class TemporaryFiles {
     return create().finally(forget);
   }
 
-  async removeThrough(link: ServiceLink): Promise<void> {
-    if (!this.isEnabled) return;
-    await link.call("remove temporary files", "write", () => {
+  /** Unlike a real directory, it knows which writers are dead, and so never has to be asked again. */
+  async removeThrough(link: ServiceLink): Promise<boolean> {
+    if (!this.isEnabled) return true;
+    return link.call("remove temporary files", "write", () => {
       this.abandoned = [];
+      return true;
     });
   }
 }

@@ -2,21 +2,20 @@
  * Searches everything that is stored for the markers of records that are "gone": the bucket, the disks, the files, the temporary files and
  * the database.
  *
- * A create that is still on its way can bring back a key that the store has already deleted. Such a copy is allowed at first, but not once
- * the nodes have had time for their second delete.
+ * A create that has timed out can still arrive, after the nodes have deleted its key or looked for it. Such a copy is allowed at first, but
+ * not once they have had time for a second delete.
  */
 import { streamDirectory } from "../../../src/services/export/formats/paths.ts";
 import { findMarkers } from "../../support/marker-search.ts";
 import type { Cluster } from "../cluster/cluster.ts";
-import { describeRecord, type ErasureModel, type MarkedRecord } from "../model/erasures/erasure-model.ts";
+import { covers, describeRecord, type ErasureModel, type ErasureRequest, type MarkedRecord } from "../model/erasures/erasure-model.ts";
 import { ERASED_FORK, ERASED_STREAM } from "../scenario/erasure-options.ts";
 import type { World } from "../world/world.ts";
 
 interface Place {
-  readonly where: string;
+  readonly kind: "object" | "file" | "temporary file" | "WAL file" | "database";
+  readonly key: string;
   readonly markers: ReadonlySet<string>;
-  /** It was written by a create that arrived after its caller had given up. */
-  readonly isLate: boolean;
 }
 
 export class ErasedBytesChecker {
@@ -29,52 +28,58 @@ export class ErasedBytesChecker {
     private readonly model: ErasureModel,
   ) {}
 
-  /** Call it as soon as an erasure of this name is "gone". */
-  checkGone(name: string): void {
-    const copy = this.#findCopy((record, { isLate }) => record.name === name && !isLate);
-    this.world.check(copy === null, () => `${copy}`);
+  /** Call it as soon as the erasure is "gone". */
+  checkGone(request: ErasureRequest): void {
+    const { bucket, fileRoot } = this.cluster;
+    for (const [place, record] of this.#copies()) {
+      if (!covers(request, record)) continue;
+      const store = place.kind === "object" ? bucket : place.kind === "file" ? fileRoot : null;
+      this.world.check(store?.lateCreates.isUnforeseen(place.key, request.requestedMs) === true, () => describeCopy(place, record));
+      this.world.trace.count("late copy of a record that is gone");
+    }
   }
 
   /** Describes any copy of a record that is "gone", even a late one. Returns null if there is none. */
   findAnyCopy(): string | null {
-    return this.#findCopy(() => true);
+    const [copy] = this.#copies();
+    return copy === undefined ? null : describeCopy(...copy);
   }
 
   /** Checks the search itself. It would prove nothing if it could not find the records that are still there. */
   checkFinds(records: readonly MarkedRecord[]): void {
-    const found = new Set(this.#places().flatMap(({ where, markers }) => (where.startsWith("the file ") ? [] : [...markers])));
+    const found = new Set(this.#places().flatMap(({ kind, markers }) => (kind === "object" || kind === "WAL file" ? [...markers] : [])));
     for (const record of records) this.world.check(found.has(record.marker), () => `the search does not find ${describeRecord(record)}`);
   }
 
-  #findCopy(isWanted: (record: MarkedRecord, place: Place) => boolean): string | null {
+  *#copies(): Generator<[Place, MarkedRecord]> {
     for (const place of this.#places()) {
       for (const marker of place.markers) {
         const record = this.model.record(marker);
-        if (!isWanted(record, place) || !this.model.isGone(record) || isUnreached(record, place)) continue;
-        return `${place.where} has ${describeRecord(record)}, which is gone`;
+        if (this.model.isGone(record) && !isUnreached(place, record)) yield [place, record];
       }
     }
-    return null;
   }
 
   #places(): Place[] {
     const { bucket, fileRoot, database, nodes } = this.cluster;
-    const places: Place[] = [{ where: "the database", markers: findMarkers(database.serialize()), isLate: false }];
-    const addFile = (where: string, bytes: Uint8Array, isLate = false): void => {
+    const places: Place[] = [{ kind: "database", key: "of the metadata", markers: findMarkers(database.serialize()) }];
+    const add = (kind: Place["kind"], key: string, bytes: Uint8Array): void => {
       const markers = this.#markers.get(bytes) ?? findMarkers(bytes);
       this.#markers.set(bytes, markers);
-      places.push({ where, markers, isLate });
+      places.push({ kind, key, markers });
     };
-    for (const key of bucket.keys()) addFile(`the object ${key}`, bucket.peek(key) ?? new Uint8Array(), bucket.lateKeys.has(key));
-    for (const [key, bytes] of fileRoot.files) addFile(`the file ${key}`, bytes, fileRoot.lateKeys.has(key));
-    for (const { key, bytes } of [...bucket.temporaryFiles.abandoned, ...fileRoot.temporaryFiles.abandoned]) {
-      addFile(`the temporary file for ${key}`, bytes);
-    }
+    for (const key of bucket.keys()) add("object", key, bucket.peek(key) ?? new Uint8Array());
+    for (const [key, bytes] of fileRoot.files) add("file", key, bytes);
+    for (const { key, bytes } of [...bucket.temporaryFiles.abandoned, ...fileRoot.temporaryFiles.abandoned])
+      add("temporary file", key, bytes);
     for (const { disk } of nodes) {
       // A power cut brings back what was last synced, including a file whose removal was not.
-      for (const [name, inode] of [...disk.entries, ...disk.durableEntries]) {
-        const markers = findMarkers(inode.cached).union(findMarkers(inode.durable));
-        places.push({ where: `the WAL file ${name} of ${disk.name}`, markers, isLate: false });
+      for (const [name, inode] of new Map([...disk.entries, ...disk.durableEntries])) {
+        places.push({
+          kind: "WAL file",
+          key: `${disk.name}/${name}`,
+          markers: findMarkers(inode.cached).union(findMarkers(inode.durable)),
+        });
       }
     }
     return places;
@@ -82,6 +87,10 @@ export class ErasedBytesChecker {
 }
 
 /** The status of a stream's erasure lists the tables of its forks. */
-function isUnreached({ name }: MarkedRecord, { where }: Place): boolean {
-  return name === ERASED_STREAM && where.includes(`/${streamDirectory(ERASED_FORK)}/`);
+function isUnreached({ key }: Place, { name }: MarkedRecord): boolean {
+  return name === ERASED_STREAM && key.includes(`/${streamDirectory(ERASED_FORK)}/`);
+}
+
+function describeCopy({ kind, key }: Place, record: MarkedRecord): string {
+  return `the ${kind} ${key} has ${describeRecord(record)}, which is gone`;
 }

@@ -2,7 +2,7 @@
 import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
 import { Prng } from "../world/prng.ts";
 import { withCompaction } from "./compaction-options.ts";
-import { withFiles } from "./file-options.ts";
+import { type FileOptions, withFiles } from "./file-options.ts";
 import type { SimulationOptions } from "./options.ts";
 
 /** Streams with this prefix belong to the checkers of erasures, not to the model of plain streams. */
@@ -34,13 +34,21 @@ export interface ErasureOptions {
   readonly isQueueTrimming: boolean;
   /** Their tickets hold an erasure up for hours, so the database's clock skips in such a run. */
   readonly hasPayloads: boolean;
+  /** Whether the run waits out the creates that are still on their way at its end, which takes many idle minutes. */
+  readonly awaitsLateCreates: boolean;
+  /** Probability that a node is killed just after it has written a data file of a table, which may then never be committed. */
+  readonly strikeChance: number;
   /** Mean time between backups, and between periods in which a store refuses every delete, or null for never. */
   readonly backupEveryMs: number | null;
   readonly refusalEveryMs: number | null;
 }
 
 /** Adds erasures to a run, with the files, compaction and kinds of storage that they must work with. */
-export function withErasures(options: SimulationOptions, fixed: Partial<ErasureOptions> = {}): SimulationOptions {
+export function withErasures(
+  options: SimulationOptions,
+  fixed: Partial<ErasureOptions> = {},
+  files: Partial<FileOptions> = {},
+): SimulationOptions {
   const prng = new Prng(`erasure options ${options.seed}`);
   const size = (low: number, high: number): number => Math.round(prng.magnitude(low, high));
   const erasures: ErasureOptions = {
@@ -55,13 +63,15 @@ export function withErasures(options: SimulationOptions, fixed: Partial<ErasureO
     isQueueOrdered: prng.chance(0.3),
     isQueueTrimming: prng.chance(0.5),
     hasPayloads: prng.chance(0.25),
+    awaitsLateCreates: prng.chance(0.5),
     backupEveryMs: prng.chance(0.4) ? size(20_000, 100_000) : null,
     refusalEveryMs: prng.chance(0.4) ? size(20_000, 100_000) : null,
+    strikeChance: prng.pick([0, 0.02, 0.1]),
     ...fixed,
   };
   const { cleaning } = withCompaction(options);
   return {
-    ...withFiles(options),
+    ...withFiles(options, files),
     ...(cleaning && { cleaning }),
     erasures,
     hasSqlWal: options.cluster?.database === "postgres" && prng.chance(0.5),

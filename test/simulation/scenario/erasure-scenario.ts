@@ -20,6 +20,8 @@ import { ERASED_FORK, ERASED_SOURCE, ERASED_STREAM, type ErasureOptions } from "
 import type { TopicScenarioDeps } from "./topic-scenario.ts";
 
 const SKIP_EVERY_MS = 30_000;
+/** No simulated store applies a create later than this. */
+const LATE_CREATE_MS_MAX = 240_000;
 const POLL_MS = 10_000;
 const FAILED_REQUESTS_MAX = 20;
 const REQUEST_TIMEOUT_MS = 300_000;
@@ -40,6 +42,12 @@ export class ErasureScenario {
     this.#reader = new ErasedStreamReader(this.#shared, "reader of erased streams");
     this.#worker = new ErasedJobWorker(this.#shared);
     this.#erasers = options.names.map((name) => new KeyEraser(this.#shared, name, () => this.#readInEveryWay(name)));
+    const prng = world.prng.branch("strikes after files");
+    cluster.fileRoot.onCreate = (key, rows, writer) => {
+      tables.noteFile(key, rows);
+      if (!world.faultsOn || !prng.chance(options.strikeChance)) return;
+      cluster.nodes.find(({ process }) => process === writer)?.crash("kill", `it has written ${key}`);
+    };
     // The payloads that must stay are downloaded at the end.
     log.store.onPayloadDelete = () => {};
   }
@@ -65,14 +73,17 @@ export class ErasureScenario {
     this.#erasers.find(({ streamName }) => streamName === name)?.wake();
   }
 
-  /** Checks that every erasure ends, as does one more for each stream, and that no late copy stays. */
+  /** Checks that every erasure ends, that no late copy stays, and that one more erasure of each stream ends too. */
   async drain(): Promise<void> {
-    const { options, createdNames } = this.#shared;
-    await Promise.all(this.#erasers.map((eraser) => this.#finish(eraser)));
+    const { options, createdNames, cluster } = this.#shared;
+    // The tickets of recent payloads must expire. Such a skip also cuts short the nodes' own wait for late creates.
+    if (options.hasPayloads) cluster.database.stepClock(3 * PAYLOAD_PERIOD_MS);
+    await Promise.all(this.#erasers.map((eraser) => eraser.awaitGone()));
+    // Before the last erasures, which would delete such copies too.
+    if (options.awaitsLateCreates && !options.hasPayloads) await this.#awaitLateCopies();
+    await Promise.all(this.#erasers.map((eraser) => eraser.start().then(() => eraser.awaitGone())));
     if (createdNames.includes(ERASED_SOURCE)) await this.#worker.drain();
     for (const name of options.tableNames) if (createdNames.includes(name)) await this.#checkTable(name);
-    // A skip of the database's clock cuts short the wait for late creates.
-    if (!options.hasPayloads) await this.#awaitLateCopies();
   }
 
   async readBack(): Promise<void> {
@@ -84,15 +95,6 @@ export class ErasureScenario {
         stage.world.check(await this.#reader.download(record), () => `the payload of ${describeRecord(record)} is lost`);
       }
     }
-  }
-
-  async #finish(eraser: KeyEraser): Promise<void> {
-    const { options, cluster } = this.#shared;
-    // The tickets of recent payloads must expire first.
-    if (options.hasPayloads) cluster.database.stepClock(3 * PAYLOAD_PERIOD_MS);
-    await eraser.awaitGone();
-    await eraser.start();
-    await eraser.awaitGone();
   }
 
   async #readInEveryWay(name: string): Promise<void> {
@@ -123,7 +125,8 @@ export class ErasureScenario {
   async #awaitLateCopies(): Promise<void> {
     const { stage, bytes } = this.#shared;
     const { world } = stage;
-    const endMs = world.nowMs + 3 * LATE_WRITE_MS;
+    await world.scheduler.sleep(LATE_CREATE_MS_MAX, "late creates arrive");
+    const endMs = world.nowMs + 2 * LATE_WRITE_MS;
     for (let copy = bytes.findAnyCopy(); copy !== null; copy = bytes.findAnyCopy()) {
       world.check(world.nowMs < endMs, () => `${copy}, and nothing deletes this late copy`);
       await world.scheduler.sleep(LATE_WRITE_MS / 8, "late copies are deleted");

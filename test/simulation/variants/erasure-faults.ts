@@ -18,7 +18,7 @@ export function keepReadAhead(): () => void {
 
 /** The local WAL counts as cleared once its segments are trimmed. */
 export function keepRecycledWalFiles(): () => void {
-  return patchMethod(LocalDiskWal.prototype, "renew", () => async () => async () => true);
+  return patchMethod(LocalDiskWal.prototype, "renew", () => async () => {});
 }
 
 /** A listing of a table's directory shows no data files, so only those that a snapshot names are ever deleted. */
@@ -35,5 +35,5 @@ export function keepStrayTableFiles(): () => void {
 }
 
 export function keepTemporaryFiles(): () => void {
-  return patchMethod(TemporaryFiles.prototype, "removeThrough", () => async () => {});
+  return patchMethod(TemporaryFiles.prototype, "removeThrough", () => async () => true);
 }

@@ -193,8 +193,10 @@ const QUICK_ERASURES: Partial<ErasureOptions> = {
   eraseEveryMs: 10_000,
   phaseMs: 30_000,
   hasPayloads: false,
+  awaitsLateCreates: false,
   backupEveryMs: null,
   refusalEveryMs: null,
+  strikeChance: 0,
 };
 
 /** A node that keeps running, so that it keeps its caches and its WAL files. */
@@ -993,7 +995,11 @@ export const VARIANTS: readonly Variant[] = [
     name: "erasure-keeps-stray-files",
     fault: "a table keeps the files that no snapshot names",
     factory: composeNodeFactory(),
-    erasures: { erasures: { ...QUICK_ERASURES, names: [ERASED_TOPIC], refusalEveryMs: 3000, phaseMs: 60_000 }, options: CALM },
+    erasures: {
+      erasures: { ...QUICK_ERASURES, names: [ERASED_TOPIC], shape: { partitions: 2 }, keyCount: 4, strikeChance: 0.3 },
+      options: CALM,
+    },
+    files: { fileBytes: 10_000, store: NO_FAULTS },
     install: keepStrayTableFiles,
   },
   {
@@ -1001,8 +1007,15 @@ export const VARIANTS: readonly Variant[] = [
     fault: "the temporary files that crashes have left are not removed",
     factory: composeNodeFactory(),
     erasures: {
-      erasures: { ...QUICK_ERASURES, names: [ERASED_STREAM], keyCount: 2, thinkMs: 100 },
-      options: { ...CALM, walKind: "object", hasTemporaryFiles: true, crashesMin: 10, crashEveryMs: 500 },
+      erasures: { ...QUICK_ERASURES, names: [ERASED_STREAM], keyCount: 2, thinkMs: 200 },
+      options: {
+        ...CALM,
+        walKind: "object",
+        hasTemporaryFiles: true,
+        crashesMin: 10,
+        crashEveryMs: 500,
+        store: { ...NO_FAULTS, delayMs: 30 },
+      },
     },
     install: keepTemporaryFiles,
   },
@@ -1013,7 +1026,8 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const { cluster, topics, groups, subscriptions } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
-  if (variant.erasures !== undefined) return { ...withErasures(options, variant.erasures.erasures), ...variant.erasures.options };
+  if (variant.erasures !== undefined)
+    return { ...withErasures(options, variant.erasures.erasures, variant.files), ...variant.erasures.options };
   if (variant.queues !== undefined)
     return withQueues(options, { hasGroup: false, sideQueues: 0, fairness: "off", pausesKeys: false, ...variant.queues });
   if (variant.sleepers !== undefined) return withSleepers(options, variant.sleepers);

@@ -66,7 +66,11 @@ export class ErasedJobWorker extends ErasureActor {
     const response = await this.askAnyNode("list erased jobs", state, ({ queues }) =>
       queues.jobs(ERASED_QUEUE).list(state, null, LISTED_JOBS_MAX),
     );
-    for (const job of response.kind === "value" ? response.value.messages : []) this.#saw("listing", sentMs, job);
+    for (const job of response.kind === "value" ? response.value.messages : []) {
+      // A leased job that has lost its record is still listed, because its worker has it.
+      const isEmpty = state === "leased" && job.record.key === null && job.record.body === null;
+      if (!isEmpty) this.#saw("listing", sentMs, job);
+    }
   }
 
   #saw(what: string, sentMs: number, { record }: SentJob): MarkedRecord {

@@ -94,7 +94,7 @@ export class KeyEraser extends ErasureActor {
     tables.checkSnapshots(this.streamName);
     if (milestone === "gone") {
       request.goneMs = world.nowMs;
-      bytes.checkGone(this.streamName);
+      bytes.checkGone(request);
     }
     await this.readAll();
   }

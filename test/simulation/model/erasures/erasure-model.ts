@@ -116,7 +116,7 @@ export class ErasureModel {
   }
 
   mayBeErased(record: MarkedRecord): boolean {
-    return this.#requests.some((request) => names(request, record) && request.startedMs !== null && record.sentMs <= request.startedMs);
+    return this.#requests.some((request) => hasKeyOf(request, record) && request.startedMs !== null && record.sentMs <= request.startedMs);
   }
 
   /** Whether a request that was sent at this time must not return the record. */
@@ -133,10 +133,11 @@ export function describeRecord({ marker, name, keyText, place }: MarkedRecord): 
   return `${marker} (key ${keyText}, at ${place?.segmentId}:${place?.offset} of ${name})`;
 }
 
-function names(request: ErasureRequest, record: MarkedRecord): boolean {
+function hasKeyOf(request: ErasureRequest, record: MarkedRecord): boolean {
   return request.name === record.name && request.keys.has(record.keyText);
 }
 
-function covers(request: ErasureRequest, record: MarkedRecord): boolean {
-  return names(request, record) && record.storedMs !== null && record.storedMs < request.requestedMs;
+/** Whether the erasure must remove the record. */
+export function covers(request: ErasureRequest, record: MarkedRecord): boolean {
+  return hasKeyOf(request, record) && record.storedMs !== null && record.storedMs < request.requestedMs;
 }
