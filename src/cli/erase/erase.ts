@@ -120,7 +120,7 @@ async function follow(self: ProgramProcess, erasures: ErasureRequests, first: Er
     status = await erasures.waitUntil(status, milestone, { onStatus });
     await printLines(self, [`${milestone} records=${status.recordCount}`]);
     if (milestone === "unreadable" && hasMatchedNothing) {
-      const causes = "a key may be mistyped or already erased, or the records may have the id only in their body";
+      const causes = "a key may be mistyped, its records may be trimmed or erased already, or they may have the id only in their body";
       printNote(self, `no record matched: ${causes}; pico read --long shows their keys`);
     }
   }
