@@ -22,7 +22,6 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { generationOf } from "../../metadata/state/erasure.ts";
 import { type FileExport, scopeIdOf } from "../../metadata/state/file-export.ts";
 import { LISTENER_KINDS, type Router } from "../ownership/router.ts";
 import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
@@ -77,8 +76,8 @@ interface Sample {
   readonly offset: number;
   readonly timestampMs: number;
   readonly bytesPerRecord: number;
-  /** The record may be gone in a later generation of the stream. */
-  readonly generation: number | undefined;
+  /** The stream's, when the record was read. Once that has changed, the record may be gone. */
+  readonly erased: StreamEntry["erased"];
 }
 
 /** The unexported offsets start with a gap, and no record was found before this offset. */
@@ -275,7 +274,7 @@ export class Exporter {
       watch.retryAtMs = this.deps.clock.monotonicMs() + WAITING_FLUSH_PAUSE_MS;
     }
     watch.tail = Math.max(watch.tail, end);
-    const isSampled = watch.sample?.offset === from && watch.sample.generation === generationOf(entry);
+    const isSampled = watch.sample?.offset === from && Bun.deepEquals(watch.sample.erased, entry.erased);
     const sample = from >= end ? null : isSampled ? watch.sample : await this.#sample(entry, from, end);
     const isGap = sample !== null && "gapEnd" in sample;
     watch.sample = isGap ? null : sample;
@@ -330,7 +329,7 @@ export class Exporter {
     const [first] = slices;
     if (first === undefined) return { gapEnd: next };
     const { timestampMs } = first.batch.cursorAt(first.from);
-    return { offset: from, timestampMs, bytesPerRecord: (SAMPLE_BYTES - bytesLeft) / (next - first.from), generation: generationOf(entry) };
+    return { offset: from, timestampMs, bytesPerRecord: (SAMPLE_BYTES - bytesLeft) / (next - first.from), erased: entry.erased };
   }
 
   /** No failure stops the node, not even corruption: appends must go on, and the records stay until the export works again. */

@@ -122,10 +122,10 @@ export class TableErasure {
     this.#hasRemovedRows = base.erasureMark === this.#mark;
     if (this.#hasRemovedRows) return this.#finish(table, base);
     if (isMergingPostponed?.() === true) return this.#wait(WAITING_FOR_MEMORY);
-    const { files, remainingCount } = await this.#rows.plan(directory, base);
-    if (files.length === 0) return { erasureMark: this.#mark, searchedVersion: pointer.version };
-    await this.#showProgress(remainingCount);
-    const rewrite = await this.#rows.erase(directory, files, (file) => this.#copyOptionsOf(table, file));
+    const plan = await this.#rows.plan(directory, base);
+    if (plan.files.length === 0) return { erasureMark: this.#mark, searchedVersion: pointer.version };
+    await this.#showProgress(plan.remainingCount);
+    const rewrite = await this.#rows.erase(directory, plan, (file) => this.#copyOptionsOf(table, file));
     return rewrite && { ...rewrite, baseMark: base.erasureMark };
   }
 

@@ -3,11 +3,19 @@ import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { FIRST_COLUMN_ID } from "../../../../src/metadata/state/table-export.ts";
+import { BuilderThread } from "../../../../src/services/export/formats/builder-thread.ts";
+import { EncodingPriority } from "../../../../src/services/export/formats/encoding-priority.ts";
+import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";
 import { findRows, type RowFilter } from "../../../../src/services/export/formats/parquet-input.ts";
-import { settled } from "../../../support/manual-clock.ts";
+import { RowErasure } from "../../../../src/services/export/iceberg/row-erasure.ts";
+import { TableDirectory } from "../../../../src/services/export/iceberg/table-directory.ts";
+import { dataFileKey } from "../../../../src/services/export/iceberg/table-paths.ts";
+import { ManualClock, settled } from "../../../support/manual-clock.ts";
+import { readParquetColumns } from "../../../support/parquet-columns.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { framed } from "../../schemas/fake-registry.ts";
 import { ERASED, type ErasureTestStage, findBytes, recordOf, startErasureStage } from "../erasure-stage.ts";
+import { TestFileStore } from "../table-stage.ts";
 
 setDefaultTimeout(120_000);
 const SEGMENT = 1;
@@ -118,6 +126,38 @@ test.each([
     matchesPosition: ({ segment, offset, timestampMs }) => segment === 1 && offset < 5 && timestampMs === offset,
   };
   expect((await findRows(reader, filter)).size).toBe(count);
+});
+
+/** Erases the rows below offset 2 on the encoding thread, and returns the columns of the new file. */
+async function eraseFirstRows(file: Uint8Array): Promise<Map<number | undefined, unknown[]>> {
+  const clock = new ManualClock();
+  const random = new SeededRandom(1);
+  const thread = new BuilderThread(clock);
+  using _stop = { [Symbol.dispose]: () => thread.stop() };
+  const directory = new TableDirectory(new TestFileStore("fake:"), "_iceberg/s/0-1");
+  const key = dataFileKey(directory.key, 0, "1-0", random);
+  await directory.store.create(key, file);
+  const deps = { random, openBuilder: thread.open, priority: new EncodingPriority(clock), stopping: new AbortController().signal };
+  const erasure = new RowErasure(deps, { matchesKey: () => true, matchesPosition: ({ offset }) => offset < 2 }, "-e1t1");
+  const columns = [{ id: N, name: "n", path: "n", type: "double" }] as const;
+  const options = { columns, backfill: undefined, framedParts: [], isCopy: true, lookUp: async () => new Map() };
+  const rewrite = await erasure.erase(directory, { files: [await directory.describeDataFile(key)], manifestUrls: [] }, () => options);
+  return readParquetColumns(await directory.read(rewrite?.outputs[0]?.url ?? ""));
+}
+
+test("a file of an earlier release is rewritten with its typed values", async () => {
+  const columns = await eraseFirstRows(readFileSync(join(import.meta.dir, "../golden/third-layout.parquet")));
+  expect(columns.get(N)).toEqual(Array.from({ length: 18 }, (_, at) => at + 2));
+});
+
+test("only the other rows keep their references to payloads", async () => {
+  const encoder = new ParquetEncoder({ contentType: "", segment: 0 }, true);
+  for (const offset of [1, 2]) {
+    const payload = { objectKey: `payloads/${offset}`, sizeBytes: offset, sha256: `0${offset}` };
+    encoder.add({ ...recordOf(ERASED, offset), offset, timestampMs: 0, payload });
+  }
+  const columns = await eraseFirstRows(encoder.finish());
+  expect([9, 10, 11].map((fieldId) => columns.get(fieldId))).toEqual([["payloads/2"], [2n], ["02"]]);
 });
 
 test("the search reads a small part of a large file, and finds rows in every row group", async () => {
