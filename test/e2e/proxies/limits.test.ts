@@ -2,9 +2,13 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { freePort } from "../../../scripts/free-port.ts";
 import { PicoClient } from "../../../src/client/index.ts";
+import { USER_TOKEN_BYTES_MAX } from "../../../src/domain/auth/oidc-settings.ts";
 import { KIB, MIB } from "../../../src/lib/units.ts";
 import { readShipped } from "../../deploy/deploy-files.ts";
+import { authWith, OWN_STREAMS } from "../../services/auth/oidc/support.ts";
+import { issue } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
+import { TestProvider } from "../../support/oidc-provider.ts";
 import { documentedBlock, fillIn } from "../systems/documented-commands.ts";
 import { isInstalled, type ProxyKind, ReverseProxy, wholeNginxText } from "./reverse-proxy.ts";
 
@@ -84,6 +88,21 @@ for (const [index, [title, kind, configure]] of RECIPES.entries()) {
     });
 
     afterAll(() => proxy.close());
+
+    test("passes the largest token of a provider", async () => {
+      await using provider = await TestProvider.start();
+      await using secure = await MemoryNode.start({ auth: authWith(provider) });
+      await issue(secure, OWN_STREAMS, "oidc");
+      const token = await provider.sign({ groups: ["r".repeat(48_500)] });
+      expect(token.length).toBeWithin(USER_TOKEN_BYTES_MAX - KIB, USER_TOKEN_BYTES_MAX);
+      const port = await freePort();
+      const own = await ReverseProxy.startWith(kind, port, (directory) => configure(port, new URL(secure.pico).host, directory));
+      try {
+        expect(await new PicoClient({ url: own.url, token }).identity()).toMatchObject({ id: "oidc" });
+      } finally {
+        await own.close();
+      }
+    });
 
     async function createStream(name: string): Promise<string> {
       await new PicoClient({ url: node.pico }).stream(name).create();
