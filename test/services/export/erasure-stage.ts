@@ -23,12 +23,13 @@ export async function startErasureStage(options: Parameters<typeof startTableSta
     const { view } = stage.core.metadata;
     return tableExportOf(view, view.topics.byName("/s")?.topicId ?? view.streamByName("/s")?.streamId ?? 0)?.erasure;
   };
-  const until = (condition: () => boolean) => advanceUntil(stage.clock, condition, { stepMs: 250, limitMs: 1_200_000 });
-  const reach = (name: ErasureStage) => until(() => ERASURE_STAGES.indexOf(erasure()?.stage ?? "records") >= ERASURE_STAGES.indexOf(name));
+  const reach = (name: ErasureStage) => {
+    const isReached = (): boolean => ERASURE_STAGES.indexOf(erasure()?.stage ?? "records") >= ERASURE_STAGES.indexOf(name);
+    return advanceUntil(stage.clock, isReached, { stepMs: 250, limitMs: 1_200_000, what: `the erasure reaches ${name}` });
+  };
   const startErasure = (key: string | Uint8Array = ERASED) => stage.wait(stage.core.erasures.start("/s", [Buffer.from(key)]));
   return Object.assign(stage, {
     erasure,
-    until,
     reach,
     startErasure,
     /** Resolves once the table is done. */

@@ -4,7 +4,7 @@ import { PicoError } from "../../../src/lib/errors.ts";
 import { erasureMark } from "../../../src/metadata/state/erasure-mark.ts";
 import { type TableChange, writeNextVersion } from "../../../src/services/export/iceberg/next-version.ts";
 import { dataFileKey } from "../../../src/services/export/iceberg/table-paths.ts";
-import { settled } from "../../support/manual-clock.ts";
+import { advanceUntil, settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { ERASED, type ErasureTestStage, findBytes, recordOf, startErasureStage } from "./erasure-stage.ts";
 
@@ -47,7 +47,7 @@ async function pauseEncoding(stage: ErasureTestStage): Promise<() => void> {
   });
   await stage.appendRecords("/s", PAIR);
   stage.core.files.flush("/s", signal).catch(() => {});
-  await stage.until(() => isPaused);
+  await advanceUntil(stage.clock, () => isPaused);
   return gate.resolve;
 }
 
@@ -85,7 +85,7 @@ test("a file that waits for its commit is committed and searched", async () => {
   using stage = await startErasureStage();
   await stage.configure({ intervalMs: 100_000 });
   await stage.appendRecords("/s", PAIR);
-  await stage.until(() => stage.table().pointer.waiting.length > 0);
+  await advanceUntil(stage.clock, () => stage.table().pointer.waiting.length > 0, { limitMs: 120_000 });
   await stage.erase();
   await expectErased(stage);
 });
@@ -124,7 +124,7 @@ test("the erasure waits for the create of a planned file", async () => {
   const creates = spyOn(stage.store, "createStreamed").mockImplementationOnce((...call) => gate.promise.then(() => create(...call)));
   await stage.appendRecords("/s", PAIR);
   stage.core.files.flush("/s", signal).catch(() => {});
-  await stage.until(() => creates.mock.calls.length > 0);
+  await advanceUntil(stage.clock, () => creates.mock.calls.length > 0);
   await stage.startErasure();
   await expectStuck(stage, "waiting for the table's latest files", false);
   gate.resolve();
@@ -220,7 +220,7 @@ test.each([
   stage.store.fault = { keys, when: "after" };
   stage.store.failsDeletes = true;
   await stage.startErasure();
-  await stage.until(() => stage.erasure()?.isFailing === true);
+  await advanceUntil(stage.clock, () => stage.erasure()?.isFailing === true);
   await stage.restart(() => {
     stage.store.fault = null;
     stage.store.failsDeletes = false;

@@ -10,7 +10,7 @@ import { findRows, type RowFilter } from "../../../../src/services/export/format
 import { RowErasure } from "../../../../src/services/export/iceberg/row-erasure.ts";
 import { TableDirectory } from "../../../../src/services/export/iceberg/table-directory.ts";
 import { dataFileKey } from "../../../../src/services/export/iceberg/table-paths.ts";
-import { ManualClock, settled } from "../../../support/manual-clock.ts";
+import { advanceUntil, ManualClock, settled } from "../../../support/manual-clock.ts";
 import { readParquetColumns } from "../../../support/parquet-columns.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { framed } from "../../schemas/fake-registry.ts";
@@ -200,7 +200,7 @@ test("a running backfill waits for the erasure, and then finishes with the value
   await stage.erase();
   expect(await findBytes(stage.store)).toEqual([]);
   stage.store.fault = null;
-  await stage.until(() => stage.table().backfill?.remainingRecords === 0);
+  await advanceUntil(stage.clock, () => stage.table().backfill?.remainingRecords === 0);
   expect(await stage.column(N + 1)).toEqual(["1"]);
 });
 
@@ -213,7 +213,7 @@ test("a column that is being widened keeps its narrow values, and gets its wide 
   await stage.erase();
   expect([await stage.column(N), await findBytes(stage.store)]).toEqual([[2n], []]);
   stage.store.fault = null;
-  await stage.until(() => stage.table().outgrownColumns.length === 0);
+  await advanceUntil(stage.clock, () => stage.table().outgrownColumns.length === 0);
   await stage.flush();
   expect([await stage.column(N + 1), await findBytes(stage.store)]).toEqual([[0.30000000000000004, 2], []]);
 });
