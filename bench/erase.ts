@@ -10,6 +10,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { PicoClient } from "../src/client/index.ts";
+import type { NewRecord } from "../src/engine/records/record.ts";
 import { MIB } from "../src/lib/units.ts";
 import { CloudBucket } from "./bucket/cloud-bucket.ts";
 import { describeMachine } from "./lib/machine.ts";
@@ -42,7 +43,7 @@ const [executable = join(import.meta.dir, "../dist/pico")] = positionals;
 const batchCount = Math.ceil(Number(values.records) / BATCH_RECORDS);
 const manyKeys = Array.from({ length: 1000 }, (_, at) => `device-${at * 10}`);
 
-function recordOf(key: string) {
+function recordOf(key: string): NewRecord {
   return { key: Buffer.from(key), headers: [], body: crypto.getRandomValues(new Uint8Array(BODY_BYTES)) };
 }
 
@@ -147,5 +148,5 @@ for (const store of values.only.split(",")) {
     await site.close();
   }
 }
-console.log(describeMachine());
+for (const line of describeMachine("fetch")) console.log(line);
 console.log(renderTable(rows));

@@ -61,7 +61,11 @@ export const ERASE_COMMAND: CommandDetails = {
 };
 
 async function confirm({ values, self }: CommandCall, question: string): Promise<void> {
-  if (!self.isErrorsTerminal || values.isOn("--yes")) return;
+  if (values.isOn("--yes")) return;
+  if (!self.isErrorsTerminal) {
+    if (!self.input.isTerminal) return;
+    throw new PicoError("settings", "stderr is redirected, so the erasure cannot be confirmed there; add --yes", { flag: "--yes" });
+  }
   if (self.input.isTerminal) {
     if (await promptYesOrNo(self, toPlainLine(question))) return;
     throw new PicoError("conflict", "the erasure was not confirmed, so nothing was erased");
@@ -122,6 +126,7 @@ async function follow(self: ProgramProcess, erasures: ErasureRequests, first: Er
     if (milestone === "unreadable" && hasMatchedNothing) {
       const causes = "a key may be mistyped, its records may be trimmed or erased already, or they may have the id only in their body";
       printNote(self, `no record matched: ${causes}; pico read --long shows their keys`);
+      printNote(self, "the count leaves out trimmed records and the rows of a table, which are erased too");
     }
   }
 }

@@ -16,12 +16,13 @@ import { changeRetention, withRetention } from "../commands/retention.ts";
 import { isCompacted, isProtected, withOptions } from "../commands/stream-options.ts";
 import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
-import { isBeingErased } from "../state/erasure.ts";
+import { preventsDelete } from "../state/erasure.ts";
 import { firstNeededOffset, NO_PROGRESS, newFileExport } from "../state/file-export.ts";
 import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topic-entries.ts";
 import type { View } from "../state/view.ts";
 import { isSegment } from "../tables/topic-table.ts";
 import type { ApplyContext } from "./context.ts";
+import { abandonErasure } from "./erased-streams.ts";
 import { dropStream, releaseTopic } from "./removal.ts";
 import { areFreeIds, isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 import { splitTableExport } from "./table-scope.ts";
@@ -99,10 +100,14 @@ export function applyConfigureTopic({ state }: ApplyContext, command: CommandOf<
 export function applyMarkTopic({ state }: ApplyContext, command: CommandOf<"mark_topic">): Outcome {
   const topic = state.topics.byId(command.topicId);
   if (topic === null || (topic.status === "deleting" && command.mark === "close")) return rejected("unknown_stream");
-  if (command.mark === "delete" && isProtected(topic.settings)) return rejected("protected");
-  if (command.mark === "delete" && isBeingErased(topic)) return rejected("erasing");
-  if (command.mark === "delete") state.putTopic({ ...topic, status: "deleting" });
-  else if (topic.status === "open") state.putTopic({ ...topic, status: "closing" });
+  if (command.mark === "close") {
+    if (topic.status === "open") state.putTopic({ ...topic, status: "closing" });
+    return done();
+  }
+  if (isProtected(topic.settings)) return rejected("protected");
+  if (preventsDelete(topic)) return rejected("erasing");
+  abandonErasure(state, topic.topicId);
+  state.putTopic({ ...(state.topics.byId(topic.topicId) ?? topic), status: "deleting" });
   return done();
 }
 

@@ -11,6 +11,7 @@ import { UNDEDICATED_LEVEL } from "../../engine/merging/dedicated-objects.ts";
 import { type ErasedRecords, findErased, type RecordSelection } from "../../engine/merging/erasing.ts";
 import { hasSpaceForMerge, Merger, type MergerDeps, toUnusable } from "../../engine/merging/merger.ts";
 import { ObjectScan } from "../../engine/objects/object-scan.ts";
+import { MissingObject } from "../../engine/objects/scan-source.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
@@ -68,8 +69,10 @@ export class ObjectSearch {
       this.#pending.set(objectId, liveIndex);
       // The object may be missing from the store because another node has merged it.
       await this.deps.metadata.catchUp();
-      if (this.#liveObject(objectId) !== null) throw toUnusable(error);
-      this.#needsPass = true;
+      const entry = this.#liveObject(objectId);
+      if (entry === null) this.#needsPass = true;
+      // The loss of other streams' objects must not hold up this one.
+      else if (!(error instanceof MissingObject) || this.records.mayHaveReadable(entry)) throw toUnusable(error);
     }
     this.#pending.delete(objectId);
   }

@@ -56,6 +56,11 @@ export class StoredRecords implements RecordSelection {
     return [...found];
   }
 
+  /** Whether the object may have records that readers get, and not only those under unknown ids. */
+  mayHaveReadable(entry: ObjectEntry): boolean {
+    return this.#ends.entries().some(([streamId, end]) => this.view.liveObjectsOf(streamId, 0, end).includes(entry));
+  }
+
   nextStreamId(streamId: number): number | null {
     return this.#searchesUnknownIds ? streamId : (this.#streamIds.find((searched) => searched >= streamId) ?? null);
   }

@@ -1,6 +1,7 @@
 /** Lists the places where an erasure leaves its records, or the digests of its keys. */
-import { streamsAffectedBy } from "../../metadata/apply/erasure.ts";
+import { streamsAffectedBy } from "../../metadata/apply/erased-streams.ts";
 import { streamsOfScope } from "../../metadata/apply/table-scope.ts";
+import { isCompacted } from "../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Erasure } from "../../metadata/state/erasure.ts";
 import { isTableProgress } from "../../metadata/state/file-export.ts";
@@ -20,7 +21,10 @@ export interface StorageSetup {
 export function listUnreached(view: View, setup: StorageSetup, scopeId: number, erasure: Erasure): string[] {
   const entries = streamsOfScope(view, scopeId);
   const places: string[] = [];
-  if (hasLiveSource(view, entries[0])) places.push("the records that this fork shares with its source; erase the source too");
+  const oldestErased = view.streamById(erasure.sources.at(-1)?.streamId ?? scopeId);
+  if (oldestErased !== null && oldestErased.fork !== null) {
+    places.push("the records that this fork shares with its source; erase the source too, or this fork again once the source is deleted");
+  }
   const ownIds = new Set(entries.map(({ streamId }) => streamId));
   const forkCount = streamsAffectedBy(view, scopeId, erasure).filter(
     ({ streamId, isDeleted }) => !ownIds.has(streamId) && !isDeleted,
@@ -29,26 +33,27 @@ export function listUnreached(view: View, setup: StorageSetup, scopeId: number, 
   const queueCount = queuesAffectedBy(view, scopeId, erasure).length;
   if (queueCount > 0) {
     places.push(`the keys, steps and results that its queues (${queueCount}) have stored, and their streams of dead letters`);
+    places.push("the audit log's lines about paused keys, if there are any");
     places.push("the queues' schedules, and their streams of finished jobs, if they have any; erase those streams too");
   }
-  if (entries.some(hasPlainFiles)) places.push("its exported Parquet or JSON Lines files; delete or rewrite them");
+  if (entries.some(({ settings }) => isCompacted(settings))) {
+    places.push("the state that consumers have built; append a tombstone for each key afterwards, because earlier ones are erased too");
+  }
+  // A removed segment has taken the count of its files with it.
+  const mayHaveLostCount = (view.topics.byId(scopeId)?.removedRecords ?? 0) > 0 && entries.some(({ files }) => files !== undefined);
+  if (mayHaveLostCount || entries.some(hasPlainFiles))
+    places.push("any Parquet or JSON Lines files that were exported outside a table; delete or rewrite them");
   if (listKeptRemains(view).length > 0) places.push("the WALs and orphans that are kept after a loss; pico admin gc lists them");
   const stoppedIds = stoppedNodesWithLocalWal(view);
   if (stoppedIds.length > 0) places.push(`the WAL directories of the stopped nodes ${stoppedIds.join(", ")}; start them, or delete those`);
   places.push("backups, until their generations are replaced; after a restore, erase the keys again");
-  places.push("copies elsewhere, such as those of pico copy, pico export and consumers");
+  places.push("copies elsewhere, such as other streams, exports, consumers, and the directories of earlier tables or files");
   if (setup.hasBucket) places.push("the old versions of objects, if the bucket has versioning or soft delete; let them expire");
   if (setup.isWalInPostgres)
     places.push("the dead rows of Postgres, which has the WAL, until their space is reused, and its own logs and backups");
   else if (setup.isMetadataInPostgres) places.push("the dead rows of Postgres, which have salted digests of the keys, but no records");
   if (setup.hasMirror) places.push("the mirror of the command log, which has salted digests of the keys, but no records");
   return places;
-}
-
-function hasLiveSource(view: View, entry: StreamEntry | undefined): boolean {
-  let source = view.streamById(entry?.fork?.sourceId ?? -1);
-  while (source?.isDeleted === true) source = view.streamById(source.fork?.sourceId ?? -1);
-  return source !== null;
 }
 
 function hasPlainFiles(entry: StreamEntry): boolean {

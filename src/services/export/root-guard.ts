@@ -68,5 +68,6 @@ export function withRootGuard(store: FileStore, view: View): FileStore {
     create: (key, bytes) => write(() => store.create(key, bytes)),
     replace: (key, bytes) => write(() => store.replace(key, bytes)),
     delete: (keys) => write(() => store.delete(keys)),
+    removeAbandoned: (writtenByMs) => write(async () => (await store.removeAbandoned?.(writtenByMs)) ?? true),
   };
 }

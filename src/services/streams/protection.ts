@@ -9,7 +9,7 @@ import { PicoError } from "../../lib/errors.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import { changeRetention, type RetentionChange, withRetention } from "../../metadata/commands/retention.ts";
 import { isCompacted, isProtected, type OptionsChange, retentionInForce, withOptions } from "../../metadata/commands/stream-options.ts";
-import { isBeingErased } from "../../metadata/state/erasure.ts";
+import { preventsDelete } from "../../metadata/state/erasure.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { optionOf, RETENTION_SETTINGS } from "../../wire/stream-settings.ts";
 
@@ -49,7 +49,7 @@ export function protectedError(name: string, refused: string): PicoError {
 
 /** For a request that deletes other things first, and must not stop half-way. */
 export function checkNoErasure(view: View, name: string): void {
-  if (isBeingErased(view.topics.byName(name) ?? view.streamByName(name) ?? {})) throw erasingError(name);
+  if (preventsDelete(view.topics.byName(name) ?? view.streamByName(name) ?? {})) throw erasingError(name);
 }
 
 export function erasingError(name: string): PicoError {

@@ -99,6 +99,10 @@ describe("on a terminal", () => {
     expect(await erase(["--key", "c2"], [GONE], options)).toMatchObject({ exitCode: 1, output: "", methods: [] });
   });
 
+  test("a redirected stderr does not skip the question", async () => {
+    expect(await erase(["--key", "c2"], [GONE], { isInputTerminal: true })).toMatchObject(refusal("add --yes"));
+  });
+
   test("--yes skips the question, and is needed if stdin has the keys", async () => {
     expect(await erase(["--key", "c2", "--yes"], [GONE], terminal)).toMatchObject({ exitCode: 0, keys: ["c2"] });
     const piped = { isErrorsTerminal: true, input: "c2\n" };

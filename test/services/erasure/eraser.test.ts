@@ -224,3 +224,53 @@ test("an erasure waits for a node that has not uploaded, and reaches the records
   expect(await contents(holder, "/s")).toBe("1:bob=b");
   expect(await holdersOf(group, holder, "secret")).toEqual([]);
 });
+
+test("a missing object keeps the erasure failing, and the stream can then be deleted without harm to its fork", async () => {
+  using group = newGroup();
+  const node = await startWith(group, "ann=secret-1 bob=b", "ann=secret-2", "bob=b");
+  await fork(node, "/f", "/s", 2);
+  await group.store.inner.delete([liveKeys(node)[1]]);
+  await erase(node, "/s", "ann");
+  await group.clock.advance(10_000);
+  expect(statusOf(node, "/s")).toMatchObject({ milestone: "started", isFailing: true, note: expect.stringContaining("missing") });
+
+  await settled(node.streams.delete("/s"));
+  await expect(settled(node.erasures.status("/s"))).rejects.toMatchObject({ code: "not_found" });
+  expect(node.eraser.stats.runningCount).toBe(0);
+  expect(entryOf(node, "/f").erased.isRunning).toBe(false);
+  expect(await contents(node, "/f")).toBe("1:bob=b");
+});
+
+test("another stream's missing object does not hold up the erasure of a compacted one", async () => {
+  using group = newGroup();
+  const node = await startWith(group, "bob=b");
+  await group.store.inner.delete(liveKeys(node));
+  await createCompacted(node);
+  await put(node, "ann=secret");
+  expect((await erase(node, "/kv", "ann")).unreached).toContainEqual(expect.stringContaining("tombstone"));
+  await reach(group, node, "/kv", "unreadable");
+  expect(await contents(node)).toBe("");
+});
+
+test("a fork's status still names the shared records if its source is deleted after the request", async () => {
+  using group = newGroup();
+  const node = await startWith(group, "ann=secret");
+  await fork(node, "/f", "/s", 1);
+  await erase(node, "/f", "ann");
+  await settled(node.streams.delete("/s"));
+  await reach(group, node, "/f", "unreadable");
+  expect(statusOf(node, "/f").unreached).toContainEqual(expect.stringContaining("this fork again"));
+});
+
+test("the records that other forks share with a deleted source are erased only by a caller that may erase those forks", async () => {
+  using group = newGroup();
+  const node = await startWith(group, "ann=secret");
+  await fork(node, "/a", "/s", 1);
+  await fork(node, "/b", "/s", 1);
+  await settled(node.streams.delete("/s"));
+  const starting = node.erasures.start("/a", [Buffer.from("ann")], (name) => name !== "/b");
+  await expect(settled(starting)).rejects.toMatchObject({ code: "permission_denied" });
+  await erase(node, "/a", "ann");
+  await reach(group, node, "/a", "unreadable");
+  expect(await contents(node, "/b")).toBe("");
+});

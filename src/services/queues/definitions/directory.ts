@@ -6,7 +6,7 @@
  * - Options say whether a queue must run without a request, and which queues append dead letters to which streams.
  */
 
-import { streamsAffectedBy } from "../../../metadata/apply/erasure.ts";
+import { streamsAffectedBy } from "../../../metadata/apply/erased-streams.ts";
 import { isThinnable } from "../../../metadata/apply/thinning.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

@@ -4,7 +4,7 @@
  */
 import { keyMatcher } from "../../../domain/erased-keys.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
-import { withForks } from "../../../metadata/apply/erasure.ts";
+import { withForks } from "../../../metadata/apply/erased-streams.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { ErasureTarget } from "../../../metadata/commands/erasure-commands.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

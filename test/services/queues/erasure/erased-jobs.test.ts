@@ -20,7 +20,7 @@ async function startErasure({ cluster, node, source }: JobRequests): Promise<voi
   await cluster.during(node.core.erasures.start(source, [Buffer.from(ERASED.key)]));
 }
 
-async function advanceUntil({ cluster, node, source }: JobRequests, isReached: (status) => boolean): Promise<void> {
+async function followErasure({ cluster, node, source }: JobRequests, isReached: (status) => boolean): Promise<void> {
   let status = await cluster.during(node.core.erasures.status(source));
   for (let round = 0; !isReached(status); round++) {
     if (round === 200) throw new Error(`the erasure is stuck: ${JSON.stringify(status)}`);
@@ -30,7 +30,7 @@ async function advanceUntil({ cluster, node, source }: JobRequests, isReached: (
 }
 
 function untilUnreadable(queue: JobRequests): Promise<void> {
-  return advanceUntil(queue, ({ milestone }) => milestone !== "started");
+  return followErasure(queue, ({ milestone }) => milestone !== "started");
 }
 
 async function erase(queue: JobRequests): Promise<void> {
@@ -141,7 +141,7 @@ describe("the jobs of an erased key", () => {
     await queue.describe();
     using held = holdRemoval();
     await startErasure(queue);
-    await advanceUntil(queue, () => held.mock.calls.length > 0);
+    await followErasure(queue, () => held.mock.calls.length > 0);
     expect(bodiesOf(await queue.receive())).toEqual(["other"]);
     expect(await queue.fates(ref)).toEqual(["cancelled"]);
   });
@@ -362,7 +362,7 @@ describe("the dead letters of an erased key", () => {
     {
       using _failing = spyOn(deadLetterQueues, "withdrawJobs").mockImplementation(() => Promise.reject(unavailable("its node is down")));
       await startErasure(queue);
-      await advanceUntil(queue, ({ stage, note }) => stage === "readers" && note.includes("its node is down"));
+      await followErasure(queue, ({ stage, note }) => stage === "readers" && note.includes("its node is down"));
     }
     await untilUnreadable(queue);
     expect(await failed.receive()).toEqual([]);

@@ -1,0 +1,65 @@
+/** Finds the streams that an erasure affects, and updates their marks when it has rewritten their records or is given up. */
+import { STREAM_IDS_PER_RESERVATION } from "../../domain/limits.ts";
+import type { ErasureEnd } from "../commands/erasure-commands.ts";
+import type { StreamEntry } from "../state/entries.ts";
+import { type Erasure, isBeingErased } from "../state/erasure.ts";
+import type { View } from "../state/view.ts";
+import type { MetadataState } from "../tables/state.ts";
+import { streamsOfScope, tableExportOf } from "./table-scope.ts";
+
+/** The streams that can lose records. A fork reads its source's data objects, so it loses the source's records too. */
+export function streamsAffectedBy(view: View, scopeId: number, { sources }: Pick<Erasure, "sources">): StreamEntry[] {
+  const oldestSource = view.streamById(sources.at(-1)?.streamId ?? -1);
+  return (oldestSource === null ? streamsOfScope(view, scopeId) : [oldestSource]).flatMap((entry) => withForks(view, entry));
+}
+
+/** Returns the stream with its direct and indirect forks. */
+export function withForks(view: View, entry: StreamEntry): StreamEntry[] {
+  const found = [entry];
+  for (const { streamId } of found) for (const fork of view.forksOf(streamId)) found.push(fork);
+  return found;
+}
+
+/** Follows the chain of sources, nearest first, and leaves out those that can be erased by their own names. */
+export function deletedSourcesOf(view: View, entry: StreamEntry): ErasureEnd[] {
+  const sources: ErasureEnd[] = [];
+  let endOffset = Number.POSITIVE_INFINITY;
+  for (let { fork } = entry; fork !== null; ) {
+    const source = view.streamById(fork.sourceId);
+    if (source === null || !source.isDeleted) break;
+    endOffset = Math.min(endOffset, fork.offset);
+    sources.push({ streamId: source.streamId, endOffset });
+    fork = source.fork;
+  }
+  return sources;
+}
+
+/** Returns a function for the offset below which an affected stream can get gaps. */
+export function endsOf({ target, sources }: Pick<Erasure, "target" | "sources">): (entry: StreamEntry) => number {
+  const ends = new Map([...(target?.ends ?? []), ...sources].map(({ streamId, endOffset }) => [streamId, endOffset]));
+  return ({ streamId, fork }) => Math.max(ends.get(streamId) ?? 0, fork?.offset ?? 0);
+}
+
+export function renewGenerations(state: MetadataState, scopeId: number, erasure: Erasure): void {
+  const endOf = endsOf(erasure);
+  // The view's own order depends on whether it was loaded from a snapshot, and every node must assign the same ids.
+  const entries = streamsAffectedBy(state, scopeId, erasure).sort((left, right) => left.streamId - right.streamId);
+  const firstId = state.counters.nextStreamId;
+  state.putCounters({ nextStreamId: firstId + Math.ceil(entries.length / STREAM_IDS_PER_RESERVATION) * STREAM_IDS_PER_RESERVATION });
+  for (const [at, entry] of entries.entries()) {
+    // A segment that was added after the request has no mark.
+    if (entry.erased === undefined) continue;
+    const endOffset = Math.max(entry.erased.endOffset, endOf(entry));
+    state.putStream({ ...entry, erased: { isRunning: false, endOffset, generation: firstId + at } });
+  }
+}
+
+/** Gives up the erasure of a scope that is about to be deleted. Its forks outlive it, and may have lost records already. */
+export function abandonErasure(state: MetadataState, scopeId: number): void {
+  const before = tableExportOf(state, scopeId);
+  if (before === null || !isBeingErased(before)) return;
+  if (before.erasure?.stage === "records") renewGenerations(state, scopeId, before.erasure);
+  const { erasure: _, ...scope } = tableExportOf(state, scopeId) ?? before;
+  if ("topicId" in scope) state.putTopic(scope);
+  else state.putStream(scope);
+}
