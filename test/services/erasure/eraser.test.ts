@@ -167,8 +167,9 @@ test("a fork's erasure reaches the records of its deleted source", async () => {
   await settled(node.streams.delete("/s"));
   const { unreached } = await erase(node, "/f", "ann");
   expect(unreached.join()).not.toContain("fork");
-  await reach(group, node, "/f", "gone");
+  await reach(group, node, "/f", "unreadable");
   expect(await contents(node, "/f")).toBe("1:bob=b");
+  await reach(group, node, "/f", "gone");
   expect(await holdersOf(group, node, "secret")).toEqual([]);
 });
 
