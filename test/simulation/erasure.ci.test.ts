@@ -20,13 +20,17 @@ function onOneNode(seed: string, fixed: Partial<SimulationOptions>, erasures: Pa
 function inCluster(seed: string, fixed: Partial<SimulationOptions>, erasures: Partial<ErasureOptions>): SimulationOptions {
   const walKinds = Array.from({ length: NODES_MAX }, () => "object" as const);
   const options = drawClusterOptions(seed, { nodeCount: 3 }, { database: "postgres", walKinds, startCount: 3 });
-  return { ...withErasures(options, { ...SHORT, ...erasures }), ...fixed };
+  return { ...withErasures(options, { ...SHORT, ...erasures }), crashEveryMs: 20_000, ...fixed };
 }
 
 test.each([
   [
     "a local WAL, power cuts and a backup",
-    onOneNode("local", { walKind: "local", hasTemporaryFiles: true, powerLossChance: 0.7 }, { backupEveryMs: 20_000 }),
+    onOneNode(
+      "local",
+      { walKind: "local", hasTemporaryFiles: true, powerLossChance: 0.7, crashEveryMs: 15_000 },
+      { backupEveryMs: 20_000 },
+    ),
   ],
   ["a WAL in the bucket, and payloads", onOneNode("payloads", { walKind: "object" }, { hasPayloads: true })],
   ["failovers, and a bucket that refuses deletes", inCluster("bucket", { hasSqlWal: false }, { refusalEveryMs: 20_000 })],

@@ -26,7 +26,7 @@ export interface ErasureOptions {
   readonly thinkMs: number;
   /** Mean pause between the end of one erasure and the request for the next. */
   readonly eraseEveryMs: number;
-  /** The load and the faults last at least this long. An erasure takes over a minute. */
+  /** The load and the faults last at least this long. An erasure takes over a minute, so a short run leaves late creates for after it. */
   readonly phaseMs: number;
   readonly isTrimmed: boolean;
   readonly isQueueOrdered: boolean;
@@ -56,9 +56,9 @@ export function withErasures(
     tableNames: [ERASED_TOPIC, ...[ERASED_STREAM, ERASED_FORK].filter(() => prng.chance(0.3))],
     shape: prng.chance(0.7) ? { minSegments: 1, maxSegments: 4 } : { partitions: 2 },
     keyCount: size(3, 20),
-    thinkMs: size(700, 2500),
+    thinkMs: size(1000, 3000),
     eraseEveryMs: size(5000, 30_000),
-    phaseMs: size(100_000, 240_000),
+    phaseMs: prng.chance(0.3) ? size(20_000, 60_000) : size(150_000, 450_000),
     isTrimmed: prng.chance(0.5),
     isQueueOrdered: prng.chance(0.3),
     isQueueTrimming: prng.chance(0.5),
@@ -76,8 +76,9 @@ export function withErasures(
     erasures,
     hasSqlWal: options.cluster?.database === "postgres" && prng.chance(0.5),
     hasTemporaryFiles: prng.chance(0.5),
-    // Under more crashes than this, no erasure would get beyond its first stage.
-    crashEveryMs: Math.max(options.crashEveryMs, 10_000),
+    // Frequent crashes let no erasure finish, and each one clears a node's caches and WAL, which hides copies.
+    crashEveryMs: size(10_000, 200_000),
+    crashesMin: 1,
     // The plain streams only share the WALs and objects, so a few requests are enough.
     operations: 100,
     keepsPace: false,

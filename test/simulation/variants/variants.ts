@@ -202,7 +202,7 @@ const QUICK_ERASURES: Partial<ErasureOptions> = {
 /** A node that keeps running, so that it keeps its caches and its WAL files. */
 const CALM: Partial<SimulationOptions> = {
   crashesMin: 0,
-  crashEveryMs: 600_000,
+  crashEveryMs: 100_000,
   pauseEveryMs: null,
   stopEveryMs: null,
   storeOutageEveryMs: null,

@@ -1,9 +1,11 @@
 /** Asks for the records of erased streams in every way that returns records, and shows the responses to the checker. */
 import type { StreamEntry } from "../../../../src/metadata/state/entries.ts";
+import { payloadsPrefix } from "../../../../src/metadata/state/payload-key.ts";
 import type { ReadPage, ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import type { TopicStart } from "../../../../src/services/topics/topic-service.ts";
 import type { Reading } from "../../checkers/erased-read-checker.ts";
 import type { ClientResponse } from "../../clients/client.ts";
+import { CLUSTER_ID } from "../../cluster/cluster.ts";
 import { describeRecord, type MarkedRecord } from "../../model/erasures/erasure-model.ts";
 import { ERASED_TOPIC } from "../../scenario/erasure-options.ts";
 import { ErasureActor } from "./erasure-stage.ts";
@@ -60,7 +62,12 @@ export class ErasedStreamReader extends ErasureActor {
     const isUnreadable = this.shared.model.isUnreadable(record, world.nowMs);
     const response = await this.askAnyNode("payload download", payloadPath, ({ payloads }) => payloads.locate(payloadPath));
     const isFound = response.kind === "value";
-    world.check(!isFound || !isUnreadable, () => `the payload of ${describeRecord(record)} can be downloaded, but is unreadable`);
+    // A skip of the database's clock lets a payload be deleted while a repeat of its upload is still on its way.
+    const isRevived = this.shared.cluster.bucket.lateCreates.isUnforeseen(payloadsPrefix(CLUSTER_ID) + payloadPath, world.nowMs);
+    world.check(
+      !isFound || !isUnreadable || isRevived,
+      () => `the payload of ${describeRecord(record)} can be downloaded, but is unreadable`,
+    );
     if (isUnreadable && response.kind === "rejected") world.trace.count("erased payload not found");
     return isFound;
   }
