@@ -56,6 +56,8 @@ export class WalTrimmer {
   readonly #clean = new Set<string>();
   /** Kept WALs that this process has looked for. They are due again once an operator releases them. */
   readonly #searchedKept = new Set<string>();
+  /** The second trim after a `clear`, with its monotonic time. Null if none is to come. */
+  #repeat: { readonly own: RegistrationName; readonly upTo: number; readonly atMs: number } | null = null;
   readonly #loop: BackgroundLoop;
   /** Chains the rounds so that they never overlap. */
   #round: Promise<void> = Promise.resolve();
@@ -126,9 +128,13 @@ export class WalTrimmer {
   /**
    * Trims this node's WAL up to its commit, and deletes what ended registrations have left, without waiting for the slow loop. Returns true
    * if the store then has none of those bytes, and false if deletes are on hold. Throws if the store has refused a delete.
+   *
+   * A create that is still on its way can bring back a segment, below the position from which later trims begin. So the trim is repeated
+   * from the beginning once no such create can arrive.
    */
   async clear(own: RegistrationName, upTo: number): Promise<boolean> {
-    const { wal } = this.#options;
+    const { wal, clock } = this.#options;
+    if (wal.kind !== "local") this.#repeat = { own, upTo, atMs: clock.monotonicMs() + LATE_WRITE_MS };
     this.requestTrim(own, upTo);
     for (const registration of await this.#endedWithSegments()) this.requestTrim(registration, ALL_NUMBERS);
     await this.trimNow();
@@ -151,10 +157,20 @@ export class WalTrimmer {
   async #trimAll(): Promise<void> {
     // The search for leftovers lists all WALs. If that fails, the requested trims are still made.
     try {
+      await this.#queueRepeat();
       await this.#queueLeftovers();
     } finally {
       await this.#trimPending();
     }
+  }
+
+  async #queueRepeat(): Promise<void> {
+    const { wal, clock } = this.#options;
+    const repeat = this.#repeat;
+    if (repeat === null || clock.monotonicMs() < repeat.atMs) return;
+    this.#repeat = null;
+    await wal.renew?.(repeat.own);
+    this.requestTrim(repeat.own, repeat.upTo);
   }
 
   async #trimPending(): Promise<void> {

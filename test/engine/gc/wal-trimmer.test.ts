@@ -242,3 +242,12 @@ test("all segments of a registration are deleted after it ends", async () => {
   await trimmer.trimNow();
   expect(await store.keys("c/wal/")).toEqual([]);
 });
+
+test("a segment that a delayed create brings back after a clear is deleted once no such create can arrive", async () => {
+  await write(FIRST, 1, 2, 3);
+  expect(await settled(trimmer.clear(FIRST, 2))).toBeTrue();
+  await write(FIRST, 1);
+  await clock.advance(LATE_WRITE_MS);
+  await settled(trimmer.trimNow());
+  expect(await wal.list(FIRST, 0)).toEqual([3]);
+});

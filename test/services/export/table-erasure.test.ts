@@ -1,5 +1,6 @@
 /** That the stage `table` of an erasure ends only once the rows are gone, and that it does end, whatever else happens to the table. */
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { erasureMark } from "../../../src/metadata/state/erasure-mark.ts";
 import { type TableChange, writeNextVersion } from "../../../src/services/export/iceberg/next-version.ts";
@@ -139,6 +140,20 @@ test("a file that a former owner creates after the stage is deleted before the r
   await stage.store.create(key, file);
   await stage.addFile(recordOf("bob", 2));
   await stage.reach("done");
+  await expectErased(stage, [1n, 2n]);
+});
+
+test("a file that is created after the records are gone is deleted some minutes later, even across a restart", async () => {
+  using stage = await startWithRows();
+  const [key = ""] = (await findBytes(stage.store)).filter((each) => NEW_FILES.test(each));
+  const file = (await stage.store.read(key)) ?? new Uint8Array();
+  await stage.erase();
+  await stage.reach("done");
+  await stage.store.create(key, file);
+  await stage.restart();
+  await stage.addFile(recordOf("bob", 2));
+  const isConfirmed = (): boolean => stage.erasure()?.confirmedBy.length === 1;
+  await advanceUntil(stage.clock, isConfirmed, { stepMs: 5000, limitMs: 2 * LATE_WRITE_MS, what: "the second delete" });
   await expectErased(stage, [1n, 2n]);
 });
 
