@@ -47,7 +47,7 @@ test.each([
 );
 
 test.each([
-  ["erasure-keeps-read-ahead", /^the queue's \w+ of .* which is unreadable/],
+  ["erasure-keeps-read-ahead", /^the queue's .* which is unreadable/],
   ["erasure-keeps-recycled-wal", /^the WAL file .* which is gone/],
   ["erasure-keeps-stray-files", /^the file .*\.parquet .* which is (gone|unreadable)/],
   ["erasure-keeps-temporary-files", /^the temporary file .* which is gone/],

@@ -86,9 +86,9 @@ export class ErasedBytesChecker {
   }
 }
 
-/** The status of a stream's erasure lists the tables of its forks. */
-function isUnreached({ key }: Place, { name }: MarkedRecord): boolean {
-  return name === ERASED_STREAM && key.includes(`/${streamDirectory(ERASED_FORK)}/`);
+/** The status of a stream's erasure lists the tables of its forks, and the dead letters of its queues. */
+function isUnreached({ key }: Place, { name, isRejected }: MarkedRecord): boolean {
+  return isRejected || (name === ERASED_STREAM && key.includes(`/${streamDirectory(ERASED_FORK)}/`));
 }
 
 function describeCopy({ kind, key }: Place, record: MarkedRecord): string {

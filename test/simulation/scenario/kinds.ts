@@ -294,6 +294,7 @@ export const ERASURE_KINDS: readonly string[] = [
   "read of an erased stream with gaps",
   "snapshots of an erased table read",
   "erased payload not found",
+  "dead letter of an erased source listed",
   "erased topic split",
   "erased topic merged",
   "marked transaction committed",

@@ -1,4 +1,4 @@
-/** Works on the queue whose source is erased, and lists its jobs. It is slower than the writers, so the queue reads ahead of it. */
+/** Works on the queue whose source is erased, and lists its jobs and dead letters. It is slower than the writers, so the queue reads ahead of it. */
 import type { SentJob, Settlement } from "../../../../src/services/queues/definitions/queue-service.ts";
 import { describeRecord, type MarkedRecord } from "../../model/erasures/erasure-model.ts";
 import { ERASED_QUEUE, ERASED_SOURCE } from "../../scenario/erasure-options.ts";
@@ -18,11 +18,14 @@ export class ErasedJobWorker extends ErasureActor {
 
   protected async act(): Promise<void> {
     if (!this.shared.createdNames.includes(ERASED_SOURCE)) return;
-    await (this.prng.chance(0.3) ? this.#list() : this.#work(this.prng.between(1, 2), 0));
+    const { prng } = this;
+    if (prng.chance(0.3)) await (prng.chance(0.7) ? this.#list() : this.#listDeadLetters());
+    else if (prng.chance(0.05)) await this.askAnyNode("redrive erased jobs", "", ({ queues }) => queues.redrive(ERASED_QUEUE));
+    else await this.#work(prng.between(1, 2), 0);
   }
 
   async listAndWork(): Promise<void> {
-    await Promise.all([this.#list(), this.#work(this.prng.between(5, 20), 0)]);
+    await Promise.all([this.#list(), this.#listDeadLetters(), this.#work(this.prng.between(5, 20), 0)]);
   }
 
   /** Checks that every job that is not erased runs, and that the queue then counts none. Call it once the faults have ended. */
@@ -52,11 +55,16 @@ export class ErasedJobWorker extends ErasureActor {
     );
     if (response.kind !== "value" || response.value.messages.length === 0) return;
     const jobs = response.value.messages;
-    for (const job of jobs) this.#saw("delivery", sentMs, job).isDelivered = true;
+    const records = jobs.map((job) => this.#saw("delivery", sentMs, job));
     const receipts = jobs.map(({ receipt }) => receipt);
     const retry = receipts.map((receipt) => ({ receipt, delayMs: prng.below(RETRY_DELAY_MS_MAX) }));
+    const reject = receipts.map((receipt) => ({ receipt }));
     // An empty settlement lets the leases expire.
-    const settlement = this.stage.isOver || prng.chance(0.7) ? { ack: receipts } : prng.pick<Settlement>([{ retry }, {}]);
+    const settlement: Settlement = this.stage.isOver || prng.chance(0.6) ? { ack: receipts } : prng.pick([{ retry }, { reject }, {}]);
+    for (const record of records) {
+      record.isDelivered = true;
+      record.isRejected ||= settlement.reject !== undefined;
+    }
     await this.askAnyNode("settle erased jobs", "", ({ queues }) => queues.settle(ERASED_QUEUE, settlement));
   }
 
@@ -70,6 +78,17 @@ export class ErasedJobWorker extends ErasureActor {
       // A leased job that has lost its record is still listed, because its worker has it.
       const isEmpty = state === "leased" && job.record.key === null && job.record.body === null;
       if (!isEmpty) this.#saw("listing", sentMs, job);
+    }
+  }
+
+  async #listDeadLetters(): Promise<void> {
+    const sentMs = this.stage.world.nowMs;
+    const response = await this.askAnyNode("list erased dead letters", "", ({ queues }) =>
+      queues.deadLetters(ERASED_QUEUE, null, LISTED_JOBS_MAX),
+    );
+    for (const letter of response.kind === "value" ? response.value.messages : []) {
+      this.#saw("list of dead letters", sentMs, letter);
+      this.stage.world.trace.count("dead letter of an erased source listed");
     }
   }
 

@@ -31,6 +31,8 @@ export interface MarkedRecord extends NewRecord {
   payloadPath: string | null;
   /** Whether a worker has got it as a job. */
   isDelivered: boolean;
+  /** Whether a worker has rejected it, so that the stream of dead letters may have a copy. */
+  isRejected: boolean;
 }
 
 export interface ErasureRequest {
@@ -68,6 +70,7 @@ export class ErasureModel {
       outcome: "committed",
       payloadPath: null,
       isDelivered: false,
+      isRejected: false,
     };
     this.#records.set(marker, record);
     return record;
