@@ -12,6 +12,9 @@ const ATTEMPT_KEY = "pico-sign-in";
  */
 const MUST_AUTHENTICATE_KEY = "pico-must-authenticate";
 
+/** In local storage, once asking for consent has brought no refresh token either. This browser then stops asking. */
+const SKIPS_CONSENT_KEY = "pico-skips-consent";
+
 /** Resolves to the message if the sign-in that led to this page fails. Null if there is none, or the login page has taken it. */
 let outcome = null;
 
@@ -36,13 +39,14 @@ export async function startSignIn() {
   const provider = await findProvider();
   const obstacle = obstacleTo(provider);
   if (obstacle !== null) throw new Error(obstacle);
-  await goToProvider(provider, mustAuthenticate() ? "login" : null);
+  await goToProvider(provider, hasFlag(MUST_AUTHENTICATE_KEY) ? "login" : null);
 }
 
-async function goToProvider(provider, prompt) {
+/** `earlierToken` is the result of a sign-in that this one may improve on. */
+async function goToProvider(provider, prompt, earlierToken = null) {
   const { url, attempt } = await prepareAuthorization(provider, prompt);
   try {
-    sessionStorage.setItem(ATTEMPT_KEY, JSON.stringify({ ...attempt, hash: location.hash }));
+    sessionStorage.setItem(ATTEMPT_KEY, JSON.stringify({ ...attempt, hash: location.hash, earlierToken }));
   } catch (error) {
     throw new Error("Signing in needs the browser's storage. Allow it for this site, or log in with a token.", { cause: error });
   }
@@ -51,7 +55,7 @@ async function goToProvider(provider, prompt) {
 
 /** Call it before the first page is shown. If the URL has a provider's response, removes that and finishes the sign-in. */
 export function wireSignIn() {
-  session.addEventListener("logout", () => setMustAuthenticate(true));
+  session.addEventListener("logout", () => setFlag(MUST_AUTHENTICATE_KEY, true));
   const parameters = new URLSearchParams(location.search);
   if (!parameters.has("code") && !parameters.has("error")) return;
   const attempt = takeAttempt(parameters.get("state"));
@@ -75,15 +79,19 @@ async function finishSignIn(attempt, parameters) {
   try {
     // The response tells the node's time, against which the provider's tokens are checked.
     await findProvider();
-    const { token, renewal } = await redeemCode(attempt, parameters);
+    const { token, renewal } = await redeemCode(attempt, parameters).catch((error) => {
+      if (!attempt.earlierToken) throw error;
+      return { token: attempt.earlierToken, renewal: null };
+    });
     await checkToken(token);
-    setMustAuthenticate(false);
-    if (renewal === null && needsConsent(attempt)) await goToProvider(attempt.provider, "consent");
+    setFlag(MUST_AUTHENTICATE_KEY, false);
+    if (renewal === null && attempt.prompt === "consent") setFlag(SKIPS_CONSENT_KEY, true);
+    if (renewal === null && needsConsent(attempt)) await goToProvider(attempt.provider, "consent", token);
     else session.logIn(token, renewal);
     return "";
   } catch (error) {
     if (!(error instanceof RequestError) || ![401, 403].includes(error.status)) return errorMessage(error);
-    setMustAuthenticate(true);
+    setFlag(MUST_AUTHENTICATE_KEY, true);
     return `You have signed in, but have no access to this dashboard: ${error.message}. Tell an administrator, or sign in as another user.`;
   }
 }
@@ -93,7 +101,7 @@ async function finishSignIn(attempt, parameters) {
  * sign-in has brought no refresh token, because Entra responds to it by demanding an administrator wherever users may not consent.
  */
 function needsConsent({ provider, prompt }) {
-  return prompt !== "consent" && provider.scope.split(" ").includes("offline_access");
+  return prompt !== "consent" && !hasFlag(SKIPS_CONSENT_KEY) && provider.scope.split(" ").includes("offline_access");
 }
 
 /** Returns null unless this tab has started a sign-in with that state. Each attempt is returned once. */
@@ -108,19 +116,20 @@ function takeAttempt(state) {
   }
 }
 
-function mustAuthenticate() {
+/** If storage is blocked, every flag counts as set. So the provider is always made to ask who the user is. */
+function hasFlag(key) {
   try {
-    return localStorage.getItem(MUST_AUTHENTICATE_KEY) !== null;
+    return localStorage.getItem(key) !== null;
   } catch {
     return true;
   }
 }
 
-function setMustAuthenticate(isNeeded) {
+function setFlag(key, isSet) {
   try {
-    if (isNeeded) localStorage.setItem(MUST_AUTHENTICATE_KEY, "true");
-    else localStorage.removeItem(MUST_AUTHENTICATE_KEY);
+    if (isSet) localStorage.setItem(key, "true");
+    else localStorage.removeItem(key);
   } catch {
-    // Storage is blocked, so the provider is always made to ask.
+    // Storage is blocked.
   }
 }

@@ -1,10 +1,13 @@
 /** `pico doctor --user-token`: reads the token of a provider's user, and starts its checks. */
+
 import type { Scope } from "../../domain/auth/scope.ts";
 import { parseToken } from "../../domain/auth/token-format.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { Settings } from "../../node/config/settings.ts";
 import type { Finding } from "../../node/ops/doctor/finding.ts";
 import { checkUserToken } from "../../node/ops/doctor/user-token.ts";
+import { namesIssuer } from "../../services/auth/oidc/access-token.ts";
+import { hasOtherAlgorithm, isSignedToken } from "../../services/auth/signed-token.ts";
 import { showScope } from "../../wire/schemas/identity.ts";
 import type { RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
@@ -24,7 +27,10 @@ export async function startUserTokenChecks(
   if (input === null) return null;
   const token = input.trim().replace(/^Bearer\s+/i, "");
   if (token === "") throw invalid("got no token; pass the user's access token, or - to read it from stdin");
-  if (parseToken(token) !== null) throw invalid("got a stored token, not a provider's; check that with pico auth status");
+  const isOwnSigned = isSignedToken(token) && !hasOtherAlgorithm(token) && !namesIssuer(token);
+  if (isOwnSigned || parseToken(token) !== null) {
+    throw invalid(`got a ${isOwnSigned ? "signed" : "stored"} token, not a provider's; check that with pico auth status`);
+  }
   return checkUserToken(token, { settings, oidc, clock: self.clock, describeScope: (scope: Scope) => describeScope(showScope(scope)) });
 }
 

@@ -102,3 +102,15 @@ test("a stored token, and a node without a provider, get a remedy", async () => 
   expect((await check(ROOT)).errors).toContain("got a stored token");
   expect((await check(await provider.sign({}), [])).errors).toContain("--user-token needs --oidc-issuer");
 });
+
+test("a token that pico has signed gets a remedy, instead of advice about the provider", async () => {
+  const signed = await runCommand(["auth", "sign", "--stream", "/orders/1", "--endpoint", picoUrl], "", { PICO_TOKEN: ROOT });
+  expect((await check(signed.output.trim())).errors).toContain("got a signed token");
+});
+
+test("a token whose provider cannot be reached is reported as not checked", async () => {
+  const issuer = `http://127.0.0.1:${await freePort()}`;
+  const otherFlags = flags.map((flag) => (flag === provider.issuer ? issuer : flag));
+  const { errors } = await check(await provider.sign({ iss: issuer }), otherFlags);
+  expect(errors).toContain("not checked: the token's signature");
+});

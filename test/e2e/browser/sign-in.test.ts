@@ -346,6 +346,24 @@ describeInBrowser("signing in", () => {
     expect(await ok(await storedToken(page), `${other.adminUrl}/admin/identity`)).toMatchObject({ subject: "q7Zr" });
   });
 
+  it("a user who declines that consent is signed in all the same, and is not asked again", async () => {
+    await using strict = await TestProvider.start({ hasDefaultRules: true });
+    strict.accessTokenSeconds = 3600;
+    strict.users.set("q7Zr", { groups: ["support"], name: "Support" });
+    await using other = await startDashboard(strict, ["--oidc-scope", "openid offline_access", "--oidc-resource", RESOURCE]);
+    await ok(ROOT, `${other.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/support", scope: SUPPORT } });
+    const page = await other.open("#/streams");
+    await press(page, "Sign in");
+    await Promise.all([page.waitForRequest(/prompt=consent/), answerProvider(page, "q7Zr")]);
+    await answerProvider(page, "q7Zr", "Deny");
+    await page.getByRole("button", { name: "Signed in as Support" }).waitFor();
+
+    await press(page, "Log out");
+    await press(page, "Sign in");
+    await answerProvider(page, "q7Zr");
+    await page.getByRole("button", { name: "Signed in as Support" }).waitFor();
+  });
+
   it("a provider that hangs holds up neither the page nor a pasted token", async () => {
     await using hanging = await TestProvider.start();
     hanging.isHanging = true;

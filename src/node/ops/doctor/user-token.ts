@@ -105,5 +105,7 @@ function* describeRights({ token, scope, user }: Grant, { oidc, describeScope }:
 function toFailure(what: string, error: unknown): Finding {
   if (isPicoError(error, "unauthenticated")) return { level: "fail", what, detail: error.message };
   if (!isPicoError(error, "unavailable")) throw error;
-  return { level: "fail", what, detail: "its signature cannot be checked without the provider's keys; see the line above" };
+  // A running node may still have the keys.
+  const detail = "its signature cannot be checked without the provider's keys; see the line above";
+  return { level: "warn", what, detail, unchecked: "the token's signature and the user's rights" };
 }

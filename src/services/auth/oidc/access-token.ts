@@ -8,6 +8,7 @@ import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { type Claims, refusal, wrongClaim } from "./claims.ts";
 import { quote } from "./quote.ts";
 import { readRoles } from "./role-claim.ts";
+import { checkKind } from "./token-kind.ts";
 import { readUserName } from "./user-name.ts";
 
 /** With a symmetric algorithm, anyone could sign with the text of a public key. */
@@ -19,8 +20,6 @@ export const CLOCK_SKEW_MS = 30_000;
 const TIME_MS_MAX = 8.64e15;
 /** The standard allows 255 characters, but Dex encodes a whole LDAP name in a subject. */
 const USER_SUBJECT_BYTES_MAX = STREAM_NAME_BYTES_MAX;
-/** Entra's and Authentik's access tokens have one of these, and their ID tokens have none. */
-const ACCESS_TOKEN_CLAIMS = ["scp", "scope", "azp", "client_id"];
 
 export const OPAQUE_TOKEN_ADVICE = "a provider's token must be a signed JWT, which some send only if the sign-in names the audience";
 
@@ -105,25 +104,6 @@ function checkAudience({ aud }: Claims, { audience }: OidcSettings): void {
   if ([aud].flat().includes(audience)) return;
   const hint = aud === undefined ? ". Some do that only if the sign-in has the parameter resource, which --oidc-resource sets" : "";
   throw wrongClaim("aud", aud, `set up the provider to send the audience ${quote(audience)} in its access tokens${hint}`);
-}
-
-/** ID tokens and logout tokens have the same key, often the same header, and with some providers the same audience. */
-function checkKind(claims: Claims, { audience, clientId }: OidcSettings): void {
-  const mark = findOtherKindMark(claims);
-  if (mark !== undefined) throw wrongClaim(mark, claims[mark], "that marks an ID token or a logout token, so send an access token instead");
-  // Every ID token of the dashboard then has the right audience, and some have no mark.
-  if (audience !== clientId || ACCESS_TOKEN_CLAIMS.some((name) => claims[name] !== undefined)) return;
-  const problem = `the token may be an ID token, because its audience is a client's id and it has none of the claims ${ACCESS_TOKEN_CLAIMS.join(", ")}`;
-  throw refusal(`${problem}; send an access token, or give the provider's access tokens an audience other than --oidc-client-id`);
-}
-
-/** Returns the claim that marks an ID token or a logout token. Some access tokens have a `nonce`, so that is no mark. */
-function findOtherKindMark(claims: Claims): string | undefined {
-  // Dex's access tokens have `at_hash` too. Zitadel's ID tokens have our audience, and differ from those by `auth_time`.
-  if (claims.at_hash !== undefined && claims.auth_time !== undefined) return "at_hash";
-  // Keycloak sets `typ`, and Cognito `token_use`.
-  const declared = ["typ", "token_use"].find((name) => /^(id|logout)$/i.test(typeof claims[name] === "string" ? claims[name] : ""));
-  return declared ?? ["c_hash", "events"].find((name) => claims[name] !== undefined);
 }
 
 /** Whether a scope can hold the subject depends on the user's role, so `user-scope.ts` checks that. */

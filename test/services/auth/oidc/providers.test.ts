@@ -65,3 +65,17 @@ describe.each(Object.entries(TOKEN_SHAPES))("with the recipe for %s", (name, sha
     });
   }
 });
+
+test("Dex needs no second client, whatever the length of its user's id", async () => {
+  const environment = { PICO_OIDC_ISSUER: provider.issuer, PICO_OIDC_AUDIENCE: "dashboard", PICO_OIDC_CLIENT_ID: "dashboard" };
+  await using node = await MemoryNode.start({ auth: { ...AUTH, oidc: readOidcSettings(new FlagValues(new Map(), environment), true) } });
+  await issue(node, OWN_STREAMS, "oidc");
+  const url = `${node.pico}/_sys/identity`;
+  const longSubject = Buffer.from([0x0a, 200, 1, ...Buffer.alloc(200, "u"), 0x12, 4, ...Buffer.from("ldap")]).toString("base64url");
+  for (const sub of [TOKEN_SHAPES.Dex.claims.sub, longSubject]) {
+    const claims = { sub, aud: "dashboard", at_hash: "h", auth_time: 1000 };
+    expect(await ok(await provider.sign(claims), url)).toMatchObject({ subject: sub });
+    expect(await refusalOf(await provider.sign({ ...claims, c_hash: "h" }), url)).toContain("claim c_hash");
+    expect(await refusalOf(await provider.sign({ ...claims, sub: `${sub}AAAA` }), url)).toContain("claim at_hash");
+  }
+});

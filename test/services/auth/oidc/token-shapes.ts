@@ -22,7 +22,8 @@ export interface TokenShape {
 const ADDRESS = "user@example.com";
 const UUID = "0b5f6c1e-8d0a-4a57-9c35-6f1d2e7a4b90";
 const AUTH_TIME = 1_700_000_000;
-const DEX = { sub: "CgR1c2VyEgVsb2NhbA", aud: ["picomq", "dashboard"], azp: "dashboard", nonce: "n", at_hash: "h" };
+/** `auth_time` is there from version 2.46 on. */
+const DEX = { sub: "CgR1c2VyEgVsb2NhbA", aud: ["picomq", "dashboard"], azp: "dashboard", nonce: "n", at_hash: "h", auth_time: AUTH_TIME };
 const AUTHENTIK = {
   sub: "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08",
   aud: "CLIENT_ID",
