@@ -100,7 +100,7 @@ export class OwnerRouting {
       if (!isPicoError(error, "unavailable")) throw error;
       rejection = error;
     }
-    // A committed read does not depend on ownership.
+    // A committed read does not depend on ownership, and checks by itself that this node is not fenced.
     exchange.gate = null;
     try {
       return await serveCommitted();

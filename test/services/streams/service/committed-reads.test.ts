@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from "bun:test";
+import { unavailable } from "../../../../src/lib/errors.ts";
 import { CommittedReads } from "../../../../src/services/streams/service/committed-reads.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
@@ -35,6 +36,17 @@ test("returns uploaded records, but not those that are only in the owner's WAL",
   expect(await codeOf(() => read("/a", 4))).toBe("unavailable");
   await node.engine.uploadNow();
   expect(await bodies("/a")).toEqual(["a", "b", "c", "d"]);
+});
+
+test("a node that may have been fenced returns no records, because an erasure would not have waited for it", async () => {
+  await node.create("/a");
+  await node.append("/a", "a");
+  await node.engine.uploadNow();
+  const gate = { isOpen: false, whenOpen: () => Promise.reject(unavailable("no evidence")) };
+  committed = new CommittedReads(node.metadata, node.engine, gate);
+  expect(await codeOf(() => read("/a"))).toBe("unavailable");
+  gate.whenOpen = () => Promise.resolve();
+  expect(await bodies("/a")).toEqual(["a"]);
 });
 
 test("a close is visible once it is uploaded", async () => {
