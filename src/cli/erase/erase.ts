@@ -53,7 +53,8 @@ export const ERASE_COMMAND: CommandDetails = {
     const transport = new Transport(toClientOptions(settings, new OutageNotice(self, OFFSET_MAX)), picoError);
     const erasures = new ErasureRequests(transport, name);
 
-    if (keys !== null) await confirm(call, `Erase the records of ${countKeys(keys.length)} from ${name} at ${settings.endpoint} for good?`);
+    if (keys !== null)
+      await confirm(call, `Erase the records of ${countKeys(keys.length)} from ${name} at ${settings.endpoint} permanently?`);
     const status = keys === null ? await findLatest(self, erasures, name) : await start(self, erasures, keys);
     await follow(self, erasures, status, until);
     return 0;
@@ -61,18 +62,14 @@ export const ERASE_COMMAND: CommandDetails = {
 };
 
 async function confirm({ values, self }: CommandCall, question: string): Promise<void> {
-  if (values.isOn("--yes")) return;
-  if (!self.isErrorsTerminal) {
-    if (!self.input.isTerminal) return;
-    throw new PicoError("settings", "stderr is redirected, so the erasure cannot be confirmed there; add --yes", { flag: "--yes" });
+  const { input, isOutputTerminal, isErrorsTerminal } = self;
+  if (values.isOn("--yes") || !(input.isTerminal || isOutputTerminal || isErrorsTerminal)) return;
+  if (!input.isTerminal || !isErrorsTerminal) {
+    const redirected = input.isTerminal ? "stderr" : "stdin";
+    throw new PicoError("settings", `${redirected} is redirected, so the erasure cannot be confirmed; add --yes`, { flag: "--yes" });
   }
-  if (self.input.isTerminal) {
-    if (await promptYesOrNo(self, toPlainLine(question))) return;
+  if (!(await promptYesOrNo(self, toPlainLine(question))))
     throw new PicoError("conflict", "the erasure was not confirmed, so nothing was erased");
-  }
-  if (values.list("--file").some(({ text }) => text === "-")) {
-    throw new PicoError("settings", "stdin has the keys, so the erasure cannot be confirmed there; add --yes", { flag: "--yes" });
-  }
 }
 
 function start(self: ProgramProcess, erasures: ErasureRequests, keys: readonly Uint8Array[]): Promise<ErasureStatus> {
@@ -125,7 +122,7 @@ async function follow(self: ProgramProcess, erasures: ErasureRequests, first: Er
     await printLines(self, [`${milestone} records=${status.recordCount}`]);
     if (milestone === "unreadable" && hasMatchedNothing) {
       const causes = "a key may be mistyped, its records may be trimmed or erased already, or they may have the id only in their body";
-      printNote(self, `no record matched: ${causes}; pico read --long shows their keys`);
+      printNote(self, `no record matched: ${causes}. A fork may share them with its source; pico read --long shows their keys`);
       printNote(self, "the count leaves out trimmed records and the rows of a table, which are erased too");
     }
   }

@@ -101,6 +101,7 @@ describe("on a terminal", () => {
 
   test("a redirected stderr does not skip the question", async () => {
     expect(await erase(["--key", "c2"], [GONE], { isInputTerminal: true })).toMatchObject(refusal("add --yes"));
+    expect(await erase(["--file", "-"], [GONE], { isOutputTerminal: true, input: "c2\n" })).toMatchObject(refusal("add --yes"));
   });
 
   test("--yes skips the question, and is needed if stdin has the keys", async () => {

@@ -202,6 +202,9 @@ test("a stream whose TTL runs out expires only once its erasure is gone", async 
   await erase(node, "/s", "ann");
   await group.clock.advance(30_000);
   expect(statusOf(node, "/s").milestone).toBe("unreadable");
+  await reach(group, node, "/s", "gone");
+  await group.clock.advance(5000);
+  expect(statusOf(node, "/s").milestone).toBe("gone");
   await group.until("the stream expires", () => node.metadata.view.streamByName("/s") === null, 120_000);
   expect(await holdersOf(group, node, "secret")).toEqual([]);
 });
