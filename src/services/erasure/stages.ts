@@ -28,6 +28,7 @@ import { StoredRecords } from "./stored-records.ts";
 
 /** The search goes on for this long before its cursor is stored, and the other erasures get a turn. */
 const TURN_MS = 2000;
+const CANCELLING_JOBS: Progress = { kind: "waiting", note: "cancelling the records' jobs in queues" };
 
 export interface StagesDeps extends ObjectSearchDeps {
   readonly cluster: ClusterStreams;
@@ -89,6 +90,8 @@ export class ErasureStages {
     const { scopeId, erasure } = running;
     const node = this.#search === null ? findUnconfirmedNode(metadata.view, erasure) : null;
     if (node !== null) return waitingForNode(node, "upload its latest records");
+    // A queue needs a dead letter's record to cancel its job, so that precedes the first rewrite.
+    if (this.#search === null && !(await this.deps.queues.removeErasedJobs(scopeId))) return CANCELLING_JOBS;
     if (isPostponed()) return { kind: "waiting", note: "waiting for the node to have enough memory" };
     assert(erasure.target !== null, "an erasure keeps its target until its table is done");
     this.#search ??= new ObjectSearch(this.deps, new StoredRecords(metadata.view, scopeId, erasure.target, erasure.sources), erasure);
@@ -107,9 +110,7 @@ export class ErasureStages {
     const node = findUnconfirmedNode(this.deps.metadata.view, erasure);
     if (node !== null) return waitingForNode(node, "drop its cached records");
     // A queue recognizes an erased job by its missing record, so this follows the nodes' confirmations.
-    return (await this.deps.queues.removeErasedJobs(scopeId))
-      ? FINISHED
-      : { kind: "waiting", note: "cancelling the records' jobs in queues" };
+    return (await this.deps.queues.removeErasedJobs(scopeId)) ? FINISHED : CANCELLING_JOBS;
   }
 
   /** The table's committer finishes this stage. */

@@ -7,7 +7,7 @@ import type { Erasure } from "../../metadata/state/erasure.ts";
 import { isTableProgress } from "../../metadata/state/file-export.ts";
 import { listKeptRemains } from "../../metadata/state/kept-remains.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { queuesAffectedBy } from "../queues/definitions/directory.ts";
+import { queuesAffectedBy, sendersAffectedBy } from "../queues/definitions/directory.ts";
 
 /** What the cluster keeps its data in. */
 export interface StorageSetup {
@@ -32,9 +32,16 @@ export function listUnreached(view: View, setup: StorageSetup, scopeId: number, 
   if (forkCount > 0) places.push(`the records that were appended to forks (${forkCount}), and their tables and files; erase each fork too`);
   const queueCount = queuesAffectedBy(view, scopeId, erasure).length;
   if (queueCount > 0) {
-    places.push(`the keys, steps and results that its queues (${queueCount}) have stored, and their streams of dead letters`);
+    places.push(`the keys, steps and results that its queues (${queueCount}) have stored`);
+    places.push("the queues' streams of dead letters, and those of any queues that read them; erase those streams too");
     places.push("the audit log's lines about paused keys, if there are any");
     places.push("the queues' schedules, and their streams of finished jobs, if they have any; erase those streams too");
+  }
+  const senderCount = sendersAffectedBy(view, scopeId, erasure).length;
+  if (senderCount > 0) {
+    places.push(
+      `the sources of the queues (${senderCount}) that send dead letters to it, and what those queues have stored; erase the sources too`,
+    );
   }
   if (entries.some(({ settings }) => isCompacted(settings))) {
     places.push("the state that consumers have built; append a tombstone for each key afterwards, because earlier ones are erased too");

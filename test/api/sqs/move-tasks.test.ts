@@ -108,7 +108,7 @@ test("a move task skips a child whose parent has gone on without it, and says so
   expect(await children.fates(...parent.refs)).toEqual(["dead"]);
 });
 
-test("a move task makes no copy of a message that is being erased", async () => {
+test.each(["/jobs", "/failed"])("a move task makes no copy of a message that is being erased from %s", async (erased) => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } });
   await new QueueRequests(cluster, queue.node, "failed").call("PUT", "");
@@ -118,7 +118,7 @@ test("a move task makes no copy of a message that is being erased", async () => 
   await queue.dead();
   const { queues, holds, metadata, erasures } = queue.node.core;
   using _held = spyOn(ErasedJobRemoval.prototype, "removeSome").mockResolvedValue(false);
-  await cluster.during(erasures.start("/jobs", [Buffer.from("ann")]));
+  await cluster.during(erasures.start(erased, [Buffer.from("ann")]));
 
   const { signal } = new AbortController();
   const services = { clock: cluster.clock, log: silentLog, auditor: NO_AUDITOR, queues, holds, metadata };

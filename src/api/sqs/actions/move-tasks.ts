@@ -11,7 +11,9 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { isErasedLetter } from "../../../services/queues/definitions/erased-letters.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { streamsOf } from "../../../services/cluster/units.ts";
+import { isErasedLetter, isErasedRecord } from "../../../services/queues/definitions/erased-letters.ts";
 import type { LeasedJob } from "../../../services/queues/definitions/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/definitions/receipt.ts";
 import {
@@ -227,7 +229,7 @@ async function moveSome(
       if (group.length === 0) continue;
       await rideOutOutage(context, async () => {
         // A message that is being erased is only deleted, because its copy would outlast the erasure.
-        const copies = group.filter(({ record }) => !isErasedLetter(context.metadata.view, record)).map(toNewRecord);
+        const copies = group.filter((message) => !isBeingErased(context.metadata.view, source, message)).map(toNewRecord);
         if (copies.length > 0) await call.sendCopies(call.storedName(name), copies);
       });
       const ack = group.map(({ receipt }) => receipt);
@@ -242,6 +244,12 @@ async function moveSome(
     throw error;
   }
   return { moved: messages.length - skipped.length, skipped };
+}
+
+/** Whether the message is being erased from the queue in which it has died, or from the one that has it now. */
+function isBeingErased(view: View, { settings }: Queue, { record, segmentId }: LeasedJob): boolean {
+  const stream = streamsOf(view, settings.source).find(({ segment }) => (segment?.segmentId ?? null) === segmentId);
+  return isErasedLetter(view, record) || (stream !== undefined && isErasedRecord(view, stream.streamId, record));
 }
 
 /** Only a move back into the queue in which a child has died runs it again. The token need not be allowed to view that queue. */

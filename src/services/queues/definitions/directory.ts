@@ -65,10 +65,19 @@ export function queuesOf(view: View, source: string): readonly StreamEntry[] {
 
 /** Returns the hidden streams of the queues whose sources can lose records in this erasure, which includes forks. */
 export function queuesAffectedBy(view: View, scopeId: number, erasure: Erasure): StreamEntry[] {
-  const sourceNameOf = ({ name, segment }: StreamEntry): string =>
-    segment === undefined ? name : (view.topics.byId(segment.topicId)?.name ?? name);
-  const sources = new Set(streamsAffectedBy(view, scopeId, erasure).map(sourceNameOf));
+  const sources = new Set(streamsAffectedBy(view, scopeId, erasure).map((entry) => scopeNameOf(view, entry)));
   return [...sources].flatMap((source) => queuesOf(view, source));
+}
+
+/** Returns the hidden streams of the queues whose dead letters can lose their records in this erasure. */
+export function sendersAffectedBy(view: View, scopeId: number, erasure: Erasure): StreamEntry[] {
+  const senderIds = new Set(streamsAffectedBy(view, scopeId, erasure).flatMap(deadLetterSenders));
+  return [...senderIds].flatMap((senderId) => liveEntry(view, senderId) ?? []);
+}
+
+/** Returns the stream's name, or that of its topic if it is a segment. */
+export function scopeNameOf(view: View, { name, segment }: StreamEntry): string {
+  return segment === undefined ? name : (view.topics.byId(segment.topicId)?.name ?? name);
 }
 
 export function canThin(view: View, source: StreamEntry): boolean {
@@ -82,7 +91,7 @@ export function canThin(view: View, source: StreamEntry): boolean {
 export function whyNotThinnable(view: View, source: StreamEntry): string | null {
   if (source.forkCount > 0) return "the source is not thinned until its forks are deleted";
   if (!isThinnable(source)) return "the source is never thinned, because it is a fork, or is or was compacted";
-  // A queue counts its dead letters by their offsets, so a stream that receives any must get no gaps.
+  // A queue counts its dead letters by their offsets, so no gap may appear among them without its knowledge.
   const receivesLetters = deadLetterSenders(source).some((queueId) => liveEntry(view, queueId) !== null);
   return receivesLetters ? "the source is not thinned while it receives dead letters" : null;
 }

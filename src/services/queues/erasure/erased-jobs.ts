@@ -1,31 +1,32 @@
 /**
- * Cancels the jobs whose records an erasure has removed from the queue's source. It runs once those records are gaps for every reader.
- *
- * The search has two phases, and goes through each in steps of one page:
- * 1. The source. A job that the queue has ingested is erased if its record is missing. The backlog needs no search, because the cursor
- *    passes over gaps.
- * 2. The streams of dead letters, which still have copies of the erased jobs. Such a job is dead, or has been redriven.
- *
- * A job only moves forward, from the source to a dead letter and after a redrive to a later one. So a search in that order misses none,
- * if it goes on to the new dead letters whenever it has met an erased one.
+ * Searches one queue for erased jobs, and cancels them. `service/erased-job-removal.ts` decides which searches run, and in which order.
+ * There are three kinds, and each goes in steps of one page:
+ * - `gaps`: the queue's source has been erased. A job that the queue has ingested is erased if its record is missing. The backlog needs no
+ *   search, because the cursor passes over gaps.
+ * - `copies`: the source receives dead letters, and still has those of erased jobs. Each is a job of this queue, in any state.
+ * - `letters`: the queue's own streams of dead letters. An erased job there is dead, or has been redriven.
  *
  * Nothing about the search is stored. The caller passes each step the progress that the previous one has returned, which stays valid if
  * the queue is unloaded or moves, because a response waits until the step's changes are durable.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { causeOfMissing, erasedEndOf, type QueueContext, type StreamOffsets } from "../core/context.ts";
+import { withForks } from "../../../metadata/apply/erased-streams.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import { causeOfMissing, erasedEndOf, type QueueContext, type StreamOffsets, sentJobOfEntry } from "../core/context.ts";
 import { type EndingJob, jobAtPosition, jobOfRecord } from "../core/endings/ending-job.ts";
 import { type CauseOfMissing, endJobs } from "../core/endings/endings.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { hasUnknownResult, learnResults } from "../core/stored-result.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
-import { isErasedLetter } from "../definitions/erased-letters.ts";
-import { fromDeadLetter, isDeadLetterOf } from "../definitions/record-headers.ts";
+import { scopeNameOf } from "../definitions/directory.ts";
+import { isErasedRecord } from "../definitions/erased-letters.ts";
+import { isDeadLetterOf } from "../definitions/record-headers.ts";
 import { ingestedOffsets, readRecords } from "../jobs/job-list.ts";
 import type { Outputs } from "../results/outputs.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { Watchers } from "../workflows/children/watchers.ts";
+import { type ErasureReach, isErasedCopy } from "./erased-copies.ts";
 
 const PAGE_RECORDS = 1000;
 const LISTED_STATES = ["ready", "delayed", "leased", "dead"] as const;
@@ -37,21 +38,26 @@ interface StreamRange {
   readonly to: number;
 }
 
+export interface Search extends ErasureReach {
+  readonly kind: "gaps" | "copies" | "letters";
+  /** Where the previous search of this kind has ended in this queue. */
+  readonly searchedTails: StreamOffsets;
+}
+
 /** How far a search has got. It is sent between nodes. */
 export interface SearchProgress {
-  readonly phase: "source" | "letters";
-  /** What is left to search in this phase. */
+  /** What is left to search. The search has ended once this is empty. */
   readonly ranges: readonly StreamRange[];
-  /** Where the latest ranges of dead letters end. */
-  readonly letterTails: StreamOffsets;
-  /** Whether those ranges have had an erased job, which may have died again beyond them. */
-  readonly hasMetErasedLetter: boolean;
+  /** Where the search ends. */
+  readonly tails: StreamOffsets;
+  /** Whether it has met a copy of an erased job, which may have been copied again by then. */
+  readonly hasMetCopy: boolean;
 }
 
 interface SearchedPage {
   /** The offset at which the search of the stream goes on. */
   readonly next: number;
-  readonly hasErasedLetter: boolean;
+  readonly hasCopy: boolean;
 }
 
 interface ErasedJobsDeps {
@@ -68,22 +74,20 @@ export class ErasedJobs {
   ) {}
 
   /** Takes the next step, or the first one if `progress` is null. Returns the same progress if the step must be repeated later. */
-  async step(progress: SearchProgress | null): Promise<SearchProgress | "finished"> {
+  async step(search: Search, progress: SearchProgress | null): Promise<SearchProgress> {
     this.deps.intake.followView();
-    let next = progress ?? (await this.#begin());
+    let next = progress ?? (await (search.kind === "gaps" ? this.#planGaps() : this.#planCopies(search)));
     const [range, ...others] = next.ranges;
     if (range !== undefined) {
-      const page = await (next.phase === "source" ? this.#searchSource(range) : this.#searchLetters(range));
+      const page = await (search.kind === "gaps" ? this.#searchGaps(range) : this.#searchCopies(search, range));
       const ranges = page.next < range.to ? [{ ...range, from: page.next }, ...others] : others;
-      next = { ...next, ranges, hasMetErasedLetter: next.hasMetErasedLetter || page.hasErasedLetter };
+      next = { ...next, ranges, hasMetCopy: next.hasMetCopy || page.hasCopy };
     }
-    if (next.ranges.length > 0) return next;
-    if (next.phase === "source") await this.#notifyWaitersOfBacklog();
-    else if (!next.hasMetErasedLetter) return "finished";
-    return this.#continueWithLetters(next.letterTails);
+    if (next.ranges.length === 0 && search.kind === "gaps") await this.#notifyWaitersOfBacklog();
+    return next;
   }
 
-  async #begin(): Promise<SearchProgress> {
+  async #planGaps(): Promise<SearchProgress> {
     const { state, view, records } = this.context;
     // A read that began before the records were removed can still make jobs of them.
     await this.deps.intake.whenReadsEnd();
@@ -91,16 +95,16 @@ export class ErasedJobs {
     const ranges = [...state.cursors.keys()]
       .map((streamId) => ({ streamId, from: 0, to: erasedEndOf(view.streamById(streamId)) }))
       .filter(({ streamId, to }) => state.isSource(streamId) && state.firstUnsettledOffset(streamId) < to);
-    return { phase: "source", ranges, letterTails: [], hasMetErasedLetter: false };
+    return { ranges, tails: [], hasMetCopy: false };
   }
 
-  async #searchSource({ streamId, from, to }: StreamRange): Promise<SearchedPage> {
+  async #searchGaps({ streamId, from, to }: StreamRange): Promise<SearchedPage> {
     const { state } = this.context;
     const offsets = LISTED_STATES.flatMap((listed) => [...ingestedOffsets(state, listed, streamId, from).take(PAGE_RECORDS)])
       .filter((offset) => offset < to)
       .sort((left, right) => left - right)
       .slice(0, PAGE_RECORDS);
-    if (offsets.length === 0) return { next: to, hasErasedLetter: false };
+    if (offsets.length === 0) return { next: to, hasCopy: false };
 
     const found = await readRecords(this.context, streamId, offsets);
     const missing = [...found].filter(([, record]) => record === null).map(([offset]) => ({ streamId, offset }));
@@ -110,7 +114,7 @@ export class ErasedJobs {
     const jobUnlessLeased = (position: Position): EndingJob | null =>
       state.entries.find(streamId, position.offset)?.state === "leased" ? null : jobAt(position);
     const isDone = (await this.#end(cancelled, "cancelled", jobAt)) && (await this.#end(compacted, "compacted", jobUnlessLeased));
-    return { next: isDone ? Math.max(...found.keys()) + 1 : from, hasErasedLetter: false };
+    return { next: isDone ? Math.max(...found.keys()) + 1 : from, hasCopy: false };
   }
 
   /** The queue never sees the erased jobs of its backlog, so whatever waits for a job there must check whether that still exists. */
@@ -128,40 +132,64 @@ export class ErasedJobs {
     }
   }
 
-  /** Plans the search of the dead letters from `searchedTails` on. That includes the streams which the queue has used earlier. */
-  async #continueWithLetters(searchedTails: StreamOffsets): Promise<SearchProgress | "finished"> {
-    const { state } = this.context;
+  /** A search of the dead letters includes the streams which the queue has used earlier. */
+  async #planCopies({ kind, searchedTails }: Search): Promise<SearchProgress> {
+    const { state, cluster } = this.context;
     const hasHadDeadLetters = state.totals.lastBatch !== 0;
-    if (!hasHadDeadLetters) return "finished";
+    if (kind === "letters" && !hasHadDeadLetters) return { ranges: [], tails: [], hasMetCopy: false };
+    const { index } = this.deps.deadLetters.reader;
+    const tails = [...(await (kind === "letters" ? index.readTails() : cluster.requireTails(state.config.settings.source)))];
+    // A segment that has just been added needs its cursor.
+    this.deps.intake.followView();
     const searched = new Map(searchedTails);
-    const letterTails = [...(await this.deps.deadLetters.reader.index.readTails())];
-    const ranges = letterTails
-      .map(([streamId, to]) => ({ streamId, from: searched.get(streamId) ?? 0, to }))
+    const firstOffsetOf = (streamId: number): number => (kind === "letters" ? 0 : state.firstUnsettledOffset(streamId));
+    const ranges = tails
+      .map(([streamId, to]) => ({ streamId, from: Math.max(searched.get(streamId) ?? 0, firstOffsetOf(streamId)), to }))
       .filter(({ from, to }) => from < to);
-    return ranges.length === 0 ? "finished" : { phase: "letters", ranges, letterTails, hasMetErasedLetter: false };
+    return { ranges, tails, hasMetCopy: false };
   }
 
-  async #searchLetters({ streamId, from, to }: StreamRange): Promise<SearchedPage> {
+  async #searchCopies(search: Search, { streamId, from, to }: StreamRange): Promise<SearchedPage> {
     const { state, view, records, queueId } = this.context;
     const start = Math.max(from, state.lookups.startOffsetOf(streamId));
-    if (start >= to) return { next: to, hasErasedLetter: false };
+    if (start >= to) return { next: to, hasCopy: false };
 
     const page = await records.readRange(streamId, start, Math.min(to, start + PAGE_RECORDS));
-    const letters = page.records.filter((record) => isDeadLetterOf(queueId, record) && isErasedLetter(view, record));
-    if (letters.length === 0) return { next: page.next, hasErasedLetter: false };
+    const candidates = page.records.filter((record) => search.kind === "copies" || isDeadLetterOf(queueId, record));
+    const verdicts = await Promise.all(
+      candidates.map((record) => isErasedRecord(view, streamId, record) || isErasedCopy(this.context, search, record)),
+    );
+    const copies = candidates.filter((_, at) => verdicts[at]);
+    if (copies.length === 0) return { next: page.next, hasCopy: false };
 
     // The dead letters go first, so that none of them can be redriven after the redriven jobs have been cancelled.
-    await this.deps.deadLetters.actions.cancelErased(streamId, letters);
+    if (search.kind === "letters") {
+      if (!(await this.#finishBatchOfLetters())) return { next: from, hasCopy: true };
+      await this.deps.deadLetters.actions.cancelErased(streamId, copies);
+    }
     const isUnread = ({ offset }: StoredRecord): boolean =>
       !state.hasJobAt({ streamId, offset }) && state.statusOf(streamId, offset) === "waiting";
-    if (letters.some(isUnread)) state.overrides.requireRoom(streamId);
-    const positions = letters.map((letter) => ({ streamId, offset: letter.offset, letter }));
-    const isDone = await this.#end(positions, "cancelled", ({ letter, ...position }) => this.#takeRedriven(position, letter));
-    return { next: isDone ? page.next : from, hasErasedLetter: true };
+    if (copies.some(isUnread)) state.overrides.requireRoom(streamId);
+    const positions = copies.map((record) => ({ streamId, offset: record.offset, record }));
+    const isDone = await this.#end(positions, "cancelled", ({ record, ...position }) => this.#takeJob(position, record));
+    return { next: isDone ? page.next : from, hasCopy: true };
   }
 
-  /** Returns the job that a redrive has made of the dead letter, or null if there is none. One that is unread gets an override. */
-  #takeRedriven(position: Position, letter: StoredRecord): EndingJob | null {
+  /**
+   * A dead letter can be read before its queue has counted it, and until then the queue may append it again. So this waits for the batch
+   * that is being appended, and returns false if that takes long.
+   */
+  async #finishBatchOfLetters(): Promise<boolean> {
+    const { appender } = this.deps.deadLetters;
+    const batch = [...this.context.state.entries.dead].filter(({ batchNumber }) => batchNumber !== 0);
+    if (batch.length > 0) await appender.catchUp();
+    const isFinished = batch.every(({ state }) => state !== "dead");
+    if (!isFinished && appender.failure !== null) throw unavailable(appender.failure);
+    return isFinished;
+  }
+
+  /** Returns the job that the queue has made or will make of the record, or null if there is none. One that is unread gets an override. */
+  #takeJob(position: Position, record: StoredRecord): EndingJob | null {
     const { state, queue } = this.context;
     const { streamId, offset } = position;
     if (!state.hasJobAt(position)) {
@@ -169,7 +197,7 @@ export class ErasedJobs {
       state.overrides.put({ streamId, offset, override: "skip" });
     }
     const attempts = state.entries.find(streamId, offset)?.attempts ?? 0;
-    return { ...jobOfRecord(queue, fromDeadLetter(letter), position, attempts), isErased: true };
+    return { ...jobOfRecord(queue, sentJobOfEntry(this.context, position, record), position, attempts), isErased: true };
   }
 
   /**
@@ -197,4 +225,12 @@ export class ErasedJobs {
     if (appender.failure !== null && positions.some(isBeingAppended)) throw unavailable(appender.failure);
     return endable.length === positions.length;
   }
+}
+
+/** Returns the names of the streams and topics that may have dead letters of this queue, which includes their forks. */
+export function letterStreamsOf({ state, view }: QueueContext): string[] {
+  const { deadLetters } = state.config.settings;
+  const earlier = [...state.cursors].flatMap(([streamId, { kind }]) => (kind === "letters" ? (view.streamById(streamId) ?? []) : []));
+  const streams = [...streamsOf(view, deadLetters), ...earlier].flatMap((entry) => withForks(view, entry));
+  return [...new Set([deadLetters, ...streams.map((entry) => scopeNameOf(view, entry))])];
 }

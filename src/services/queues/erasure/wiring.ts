@@ -1,11 +1,11 @@
-/** Defines the call by which an erasure has a queue cancel its erased jobs. This feature has no background task, and keeps nothing in memory. */
+/** Defines the calls by which an erasure has a queue cancel its erased jobs. This feature has no background task, and keeps nothing in memory. */
 import { readOnly } from "../../cluster/owner-calls.ts";
 import type { CallKinds } from "../core/calls.ts";
 import type { Core } from "../core/delivery/wiring.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
 import type { Results } from "../results/wiring.ts";
 import type { Workflows } from "../workflows/wiring.ts";
-import { ErasedJobs, type SearchProgress } from "./erased-jobs.ts";
+import { ErasedJobs, letterStreamsOf, type Search, type SearchProgress } from "./erased-jobs.ts";
 
 interface Features {
   readonly core: Core;
@@ -17,7 +17,7 @@ interface Features {
 export function defineErasureCalls({ define }: CallKinds<Features>) {
   const cancelErased = define(
     "cancelErasedJobs",
-    (queue, [progress]: [SearchProgress | null]) => {
+    (queue, [search, progress]: [Search, SearchProgress | null]) => {
       const { context, core, deadLetters, results, workflows } = queue;
       const erasedJobs = new ErasedJobs(context, {
         intake: core.intake,
@@ -25,10 +25,13 @@ export function defineErasureCalls({ define }: CallKinds<Features>) {
         outputs: results.outputs,
         watchers: workflows.watchers,
       });
-      return queue.respondAfter(() => erasedJobs.step(progress));
+      return queue.respondAfter(() => erasedJobs.step(search, progress));
     },
     { since: 17 },
   );
+  const letterStreams = define("letterStreams", (queue, _: []) => queue.respondAfter(async () => letterStreamsOf(queue.context)), {
+    since: 17,
+  });
   // A step is safe to repeat, so a lost response is no unknown outcome.
-  return { cancelErased: readOnly(cancelErased) };
+  return { cancelErased: readOnly(cancelErased), letterStreams: readOnly(letterStreams) };
 }

@@ -25,7 +25,7 @@ import type { Intake } from "../core/intake/intake.ts";
 import { reconsiderId } from "../core/intake/unfinished-id.ts";
 import { isListed } from "../dead-letters/reader.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
-import { isErasedLetter } from "../definitions/erased-letters.ts";
+import { isErasedLetter, isErasedRecord } from "../definitions/erased-letters.ts";
 import type { PreviewOptions, RerunPreview, RerunRequest } from "../definitions/queue-service.ts";
 import { firstOriginOf, originOf, parentOf } from "../definitions/record-headers.ts";
 import { newRerunMark } from "../definitions/rerun-mark.ts";
@@ -124,7 +124,7 @@ export class Reruns {
       let replacement: JobOrigin | null = null;
       try {
         // An erasure may have begun while the steps were read.
-        this.#requireNotErased(dead.record);
+        this.#requireNotErased(dead.streamId, dead.record);
         const appended = toReplacement(this.context.view, dead.job.record, mark, request.edit);
         replacement = await this.#append(appended);
         await new StepCopier(this.context, streams).copy(stream, offsets, replacement);
@@ -152,7 +152,7 @@ export class Reruns {
       throw unavailable(deadLetters.appender.failure ?? "the job's dead letter is being stored");
     }
     if (!isListed(await deadLetters.reader.statusOf(found))) throw this.#notDead(origin);
-    this.#requireNotErased(record);
+    this.#requireNotErased(found.streamId, record);
     if (streamsOf(view, state.config.settings.source).some(({ settings }) => isCompacted(settings))) {
       const problem = "the queue's source is compacted, so a rerun would remove any later record with the job's key";
       throw cannotRerun(`${problem}; redrive the job, or send a new one`);
@@ -166,8 +166,10 @@ export class Reruns {
   }
 
   /** The replacement would be a later record with the erased key and body, which the erasure leaves alone. */
-  #requireNotErased(letter: StoredRecord): void {
-    if (isErasedLetter(this.context.view, letter)) throw cannotRerun("the job is being erased from the queue's source; send a new job");
+  #requireNotErased(streamId: number, letter: StoredRecord): void {
+    const { view } = this.context;
+    if (isErasedLetter(view, letter) || isErasedRecord(view, streamId, letter))
+      throw cannotRerun("the job is being erased; send a new job");
   }
 
   get #waitingCount(): number {

@@ -18,6 +18,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import { breakSince, CLOCK_MARGIN_MS, isRestoreOrAcceptedLoss } from "../../coordination/history-break.ts";
 import { mayNeverRecover, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
+import { mayHaveErased } from "../core/context.ts";
 import { originOfEntry } from "../core/endings/ending-job.ts";
 import { deadLetterProducerId } from "../dead-letters/appender.ts";
 import { isRecordedDeadLetterStream } from "../definitions/directory.ts";
@@ -137,10 +138,11 @@ async function isRemoved({ metadata, cluster }: RestoreCheckDeps, { streamId, of
 async function readRecentLetters(
   { cluster }: RestoreCheckDeps,
   queueId: number,
-  { streamId, startOffset }: StreamEntry,
+  stream: StreamEntry,
   sinceMs: number,
   { origins, gaps }: RecentLetters,
 ): Promise<void> {
+  const { streamId, startOffset } = stream;
   const locate = async (options: TailOptions): Promise<number> => {
     const offset = (await cluster.tails([streamId], options)).get(streamId) ?? 0;
     if (typeof offset !== "number") throw offset;
@@ -156,7 +158,9 @@ async function readRecentLetters(
   while (next < tail) {
     const page = await cluster.readRange(streamId, next, tail);
     for (const record of page.records) {
-      if (record.offset > expectedOffset && previousMs !== null) gaps.push([previousMs, record.timestampMs]);
+      // An erased dead letter must not come back.
+      const followsLoss = record.offset > expectedOffset && !mayHaveErased(stream, record.offset - 1);
+      if (followsLoss && previousMs !== null) gaps.push([previousMs, record.timestampMs]);
       if (isDeadLetterOf(queueId, record)) origins.add(JSON.stringify(originOf(fromDeadLetter(record))));
       expectedOffset = record.offset + 1;
       previousMs = record.timestampMs;

@@ -19,6 +19,7 @@ import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { Needs, QueueContext, StreamOffsets } from "../core/context.ts";
 import { ownsDeadLetters } from "../dead-letters/owned-streams.ts";
+import { awaitsErasure } from "../definitions/erased-letters.ts";
 import { queueStreamName } from "../definitions/queue-service.ts";
 import { GracePeriod } from "./grace-period.ts";
 import { changeOfLags, lagsOf, type ReaderLag } from "./reader-lag-format.ts";
@@ -149,6 +150,11 @@ export class Trimmer {
       const previous = this.#lags.filter(({ stream, streamId }) => stream === name && liveEntry(view, streamId) !== null);
       // The queue trims its source, but a stream of dead letters only if it owns that stream.
       const canTrim = hasSettledRecords(context, name, ownNeeds) && (name === source || (await ownsDeadLetters(context)));
+      // An erasure needs the settled records too, to tell which job a later dead letter was made of.
+      if (canTrim && awaitsErasure(view, name)) {
+        newLags = newLags.concat(previous);
+        continue;
+      }
       if (!canTrim) {
         // Nothing can be removed, so the queue waits for no reader, and those lags end. It keeps the ones that have timed out, or the next
         // finished job would wait another 7 days for the same reader.

@@ -1,65 +1,28 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
-import * as deadLetterQueues from "../../../../src/services/queues/dead-letters/dead-letter-queue.ts";
-import { ErasedJobRemoval } from "../../../../src/services/queues/service/erased-job-removal.ts";
-import { DEAD_LETTER_QUEUE_LABEL, QUEUE_LOOKAHEAD } from "../../../../src/wire/queue-settings.ts";
+import { ErasedJobs } from "../../../../src/services/queues/erasure/erased-jobs.ts";
+import { QUEUE_LOOKAHEAD } from "../../../../src/wire/queue-settings.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { bodiesOf, receiptsOf } from "../queue-requests.ts";
 import { Stage } from "../service/hosting/stage.ts";
 import { Family } from "../workflows/children/family.ts";
-
-const ERASED = { key: "ann", body: "secret" };
-const OTHER = { key: "bob", body: "other" };
-const NO_JOBS = { ready: 0, leased: 0, delayed: 0, dead: 0, lost: 0 };
-const WITH_DEAD_LETTER_QUEUE = { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } };
-
-async function startErasure({ cluster, node, source }: JobRequests): Promise<void> {
-  await cluster.during(node.core.erasures.start(source, [Buffer.from(ERASED.key)]));
-}
-
-async function followErasure({ cluster, node, source }: JobRequests, isReached: (status) => boolean): Promise<void> {
-  let status = await cluster.during(node.core.erasures.status(source));
-  for (let round = 0; !isReached(status); round++) {
-    if (round === 200) throw new Error(`the erasure is stuck: ${JSON.stringify(status)}`);
-    await cluster.clock.advance(250);
-    status = await cluster.during(node.core.erasures.status(source));
-  }
-}
-
-function untilUnreadable(queue: JobRequests): Promise<void> {
-  return followErasure(queue, ({ milestone }) => milestone !== "started");
-}
-
-async function erase(queue: JobRequests): Promise<void> {
-  await startErasure(queue);
-  await untilUnreadable(queue);
-}
-
-/** Keeps the erasure from asking the queues, until the result is disposed of. */
-function holdRemoval() {
-  return spyOn(ErasedJobRemoval.prototype, "removeSome").mockResolvedValue(false);
-}
-
-async function createSibling(queue: JobRequests, name: string, settings: object = {}): Promise<JobRequests> {
-  const sibling = new JobRequests(queue.cluster, queue.node, name, settings.source);
-  await sibling.call("PUT", "", settings);
-  return sibling;
-}
-
-async function listed(queue: JobRequests, state: string): Promise<string[]> {
-  return bodiesOf((await queue.call("GET", `/messages?state=${state}`)).messages);
-}
-
-async function postDead(queue: JobRequests, ...jobs: object[]): Promise<string[]> {
-  const refs = [];
-  for (const job of jobs) refs.push(await queue.post(job));
-  await queue.rejectAll();
-  await queue.dead();
-  return refs;
-}
+import {
+  createSibling,
+  ERASED,
+  erase,
+  followErasure,
+  holdRemoval,
+  listed,
+  NO_JOBS,
+  OTHER,
+  postDead,
+  startErasure,
+  untilUnreadable,
+  WITH_DEAD_LETTER_QUEUE,
+} from "./erasing.ts";
 
 describe("the jobs of an erased key", () => {
   test("are cancelled whether they are leased, in a backoff, ready or delayed, and stay so after a crash", async () => {
@@ -139,9 +102,9 @@ describe("the jobs of an erased key", () => {
     const ref = await queue.post(ERASED);
     await queue.post(OTHER);
     await queue.describe();
-    using held = holdRemoval();
+    using _held = holdRemoval();
     await startErasure(queue);
-    await followErasure(queue, () => held.mock.calls.length > 0);
+    await followErasure(queue, ({ stage, note }) => stage === "readers" && note.includes("cancelling"));
     expect(bodiesOf(await queue.receive())).toEqual(["other"]);
     expect(await queue.fates(ref)).toEqual(["cancelled"]);
   });
@@ -345,7 +308,7 @@ describe("the dead letters of an erased key", () => {
     expect((await node.core.erasures.status("/erased")).unreached).toContainEqual(expect.stringContaining("its queues (1)"));
   });
 
-  test("are withdrawn from a dead-letter queue", async () => {
+  test("are cancelled in a dead-letter queue", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, WITH_DEAD_LETTER_QUEUE);
     const failed = await createSibling(queue, "failed");
@@ -354,13 +317,16 @@ describe("the dead letters of an erased key", () => {
     expect(bodiesOf(await failed.receive())).toEqual(["other"]);
   });
 
-  test("keep the erasure from becoming unreadable while the dead-letter queue cannot withdraw them", async () => {
+  test("keep the erasure from becoming unreadable while the dead-letter queue cannot cancel them", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, WITH_DEAD_LETTER_QUEUE);
     const failed = await createSibling(queue, "failed");
     await postDead(queue, ERASED);
     {
-      using _failing = spyOn(deadLetterQueues, "withdrawJobs").mockImplementation(() => Promise.reject(unavailable("its node is down")));
+      const { step } = ErasedJobs.prototype;
+      using _failing = spyOn(ErasedJobs.prototype, "step").mockImplementation(function (search, progress) {
+        return search.kind === "copies" ? Promise.reject(unavailable("its node is down")) : step.call(this, search, progress);
+      });
       await startErasure(queue);
       await followErasure(queue, ({ stage, note }) => stage === "readers" && note.includes("its node is down"));
     }

@@ -62,7 +62,7 @@ export interface EndingJob {
   readonly ancestorEndedAtMs?: number | undefined;
   /** Set for a dead job that a rerun replaces. Its id stays taken, until the replacement ends in a way that frees ids. */
   readonly keepsId?: true;
-  /** Set for a redriven job that has been erased from the source. The stream of finished jobs must not copy its dead letter. */
+  /** Set for an erased job whose record is a dead letter, and still exists. The stream of finished jobs must not copy that record. */
   readonly isErased?: true;
   /** Why it becomes a dead letter. */
   readonly error?: string;
