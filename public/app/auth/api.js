@@ -1,8 +1,11 @@
 /** The dashboard's calls that concern tokens. */
 
-import { responseError, send, sendForJson, sendForText } from "../requests.js";
+import { deniedError, responseError, send, sendForJson, sendForText } from "../requests.js";
 import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 import { withFullScope } from "./scope.js";
+
+/** HTTP/2 allows a header 64 KiB, with its name and the word Bearer. */
+const TOKEN_CHARACTERS_MAX = 65_510;
 
 const post = (value) => ({
   method: "POST",
@@ -13,6 +16,10 @@ const post = (value) => ({
 
 /** Rejects unless the admin listener accepts the token. */
 export async function checkToken(token) {
+  // Over HTTP/2, the node would close the connection without a response.
+  if (token.length > TOKEN_CHARACTERS_MAX) {
+    throw deniedError(`the token has ${token.length} bytes, which is too many for a request; set up its provider to send fewer roles`);
+  }
   await sendForJson("/admin/identity", { token });
 }
 

@@ -12,7 +12,7 @@ const ATTEMPT_KEY = "pico-sign-in";
  */
 const MUST_AUTHENTICATE_KEY = "pico-must-authenticate";
 
-/** In local storage, once asking for consent has brought no refresh token either. This browser then stops asking. */
+/** In local storage from when the user is asked for consent until that brings a refresh token. So a user who declines is asked once. */
 const SKIPS_CONSENT_KEY = "pico-skips-consent";
 
 /** Resolves to the message if the sign-in that led to this page fails. Null if there is none, or the login page has taken it. */
@@ -42,11 +42,10 @@ export async function startSignIn() {
   await goToProvider(provider, hasFlag(MUST_AUTHENTICATE_KEY) ? "login" : null);
 }
 
-/** `earlierToken` is the result of a sign-in that this one may improve on. */
-async function goToProvider(provider, prompt, earlierToken = null) {
+async function goToProvider(provider, prompt) {
   const { url, attempt } = await prepareAuthorization(provider, prompt);
   try {
-    sessionStorage.setItem(ATTEMPT_KEY, JSON.stringify({ ...attempt, hash: location.hash, earlierToken }));
+    sessionStorage.setItem(ATTEMPT_KEY, JSON.stringify({ ...attempt, hash: location.hash }));
   } catch (error) {
     throw new Error("Signing in needs the browser's storage. Allow it for this site, or log in with a token.", { cause: error });
   }
@@ -61,8 +60,9 @@ export function wireSignIn() {
   const attempt = takeAttempt(parameters.get("state"));
   history.replaceState(null, "", `${location.pathname}${attempt?.hash ?? ""}`);
   if (attempt !== null) {
+    const earlierToken = attempt.prompt === "consent" ? session.token : null;
     session.lock();
-    outcome = finishSignIn(attempt, parameters);
+    outcome = finishSignIn(attempt, parameters, earlierToken);
   } else if (session.token === null) {
     // Anyone can write such a URL, so none of its text is shown.
     outcome = Promise.resolve("That sign-in was not started in this tab, or has been used already. Sign in again.");
@@ -75,19 +75,24 @@ export function takeSignInOutcome() {
   return taken;
 }
 
-async function finishSignIn(attempt, parameters) {
+/** `earlierToken` is that of the sign-in before the user was asked for consent. It applies if they decline. */
+async function finishSignIn(attempt, parameters, earlierToken) {
   try {
     // The response tells the node's time, against which the provider's tokens are checked.
     await findProvider();
     const { token, renewal } = await redeemCode(attempt, parameters).catch((error) => {
-      if (!attempt.earlierToken) throw error;
-      return { token: attempt.earlierToken, renewal: null };
+      if (earlierToken === null) throw error;
+      return { token: earlierToken, renewal: null };
     });
     await checkToken(token);
     setFlag(MUST_AUTHENTICATE_KEY, false);
-    if (renewal === null && attempt.prompt === "consent") setFlag(SKIPS_CONSENT_KEY, true);
-    if (renewal === null && needsConsent(attempt)) await goToProvider(attempt.provider, "consent", token);
-    else session.logIn(token, renewal);
+    // This comes first, because the user may leave the page that asks for consent.
+    session.logIn(token, renewal);
+    if (renewal !== null) setFlag(SKIPS_CONSENT_KEY, false);
+    else if (needsConsent(attempt)) {
+      setFlag(SKIPS_CONSENT_KEY, true);
+      await goToProvider(attempt.provider, "consent");
+    }
     return "";
   } catch (error) {
     if (!(error instanceof RequestError) || ![401, 403].includes(error.status)) return errorMessage(error);

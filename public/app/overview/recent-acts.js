@@ -73,7 +73,9 @@ function callerOf({ token, subject, user, isCallerHidden }) {
   if (isCallerHidden) return "hidden";
   if (subject === null) return token ?? NO_VALUE;
   // Users can often choose their name, so the subject stays beside it.
-  return user === undefined || user === subject ? `${token} for ${subject}` : `${token} for ${user} (${subject})`;
+  const caller = user === undefined || user === subject ? `${token} for ${subject}` : `${token} for ${user} (${subject})`;
+  // A user can choose their name, and these characters would reverse the subject that follows it.
+  return caller.replace(/\p{Bidi_Control}/gu, "\ufffd");
 }
 
 function row([shown, moment]) {

@@ -7,7 +7,7 @@ import type { Settings } from "../../node/config/settings.ts";
 import type { Finding } from "../../node/ops/doctor/finding.ts";
 import { checkUserToken } from "../../node/ops/doctor/user-token.ts";
 import { namesIssuer } from "../../services/auth/oidc/access-token.ts";
-import { hasOtherAlgorithm, isSignedToken } from "../../services/auth/signed-token.ts";
+import { claimedSignerOf, hasOtherAlgorithm, isSignedToken } from "../../services/auth/signed-token.ts";
 import { showScope } from "../../wire/schemas/identity.ts";
 import type { RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
@@ -27,7 +27,7 @@ export async function startUserTokenChecks(
   if (input === null) return null;
   const token = input.trim().replace(/^Bearer\s+/i, "");
   if (token === "") throw invalid("got no token; pass the user's access token, or - to read it from stdin");
-  const isOwnSigned = isSignedToken(token) && !hasOtherAlgorithm(token) && !namesIssuer(token);
+  const isOwnSigned = isSignedToken(token) && claimedSignerOf(token) !== undefined && !hasOtherAlgorithm(token) && !namesIssuer(token);
   if (isOwnSigned || parseToken(token) !== null) {
     throw invalid(`got a ${isOwnSigned ? "signed" : "stored"} token, not a provider's; check that with pico auth status`);
   }

@@ -106,6 +106,7 @@ test("a stored token, and a node without a provider, get a remedy", async () => 
 test("a token that pico has signed gets a remedy, instead of advice about the provider", async () => {
   const signed = await runCommand(["auth", "sign", "--stream", "/orders/1", "--endpoint", picoUrl], "", { PICO_TOKEN: ROOT });
   expect((await check(signed.output.trim())).errors).toContain("got a signed token");
+  expect((await check("an.opaque.token-of-a-provider")).output).toContain("must be a signed JWT");
 });
 
 test("a token whose provider cannot be reached is reported as not checked", async () => {

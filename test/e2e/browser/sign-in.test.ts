@@ -17,6 +17,8 @@ const untilLive = (page: Page) => page.getByText("Live", { exact: true }).waitFo
 const storedToken = (page: Page) => page.evaluate<string | null>('sessionStorage.getItem("pico-admin-token")');
 const passMostOfAnHour = (page: Page) => page.evaluate("{ const { now } = Date; Date.now = () => now() + 3_550_000; }");
 
+const CLEANER = { streams: [{ exact: "/reversed" }], ops: ["create", "delete"], audiences: ["pico"] };
+
 async function answerProvider(page: Page, user: string, choice = "Allow"): Promise<void> {
   await page.getByLabel("User").fill(user);
   await press(page, choice);
@@ -346,22 +348,48 @@ describeInBrowser("signing in", () => {
     expect(await ok(await storedToken(page), `${other.adminUrl}/admin/identity`)).toMatchObject({ subject: "q7Zr" });
   });
 
-  it("a user who declines that consent is signed in all the same, and is not asked again", async () => {
-    await using strict = await TestProvider.start({ hasDefaultRules: true });
-    strict.accessTokenSeconds = 3600;
-    strict.users.set("q7Zr", { groups: ["support"], name: "Support" });
-    await using other = await startDashboard(strict, ["--oidc-scope", "openid offline_access", "--oidc-resource", RESOURCE]);
-    await ok(ROOT, `${other.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/support", scope: SUPPORT } });
-    const page = await other.open("#/streams");
-    await press(page, "Sign in");
-    await Promise.all([page.waitForRequest(/prompt=consent/), answerProvider(page, "q7Zr")]);
-    await answerProvider(page, "q7Zr", "Deny");
-    await page.getByRole("button", { name: "Signed in as Support" }).waitFor();
+  const refusals = {
+    declines: (page: Page) => answerProvider(page, "q7Zr", "Deny"),
+    async leaves(page: Page, dashboardUrl: string) {
+      await page.getByLabel("User").waitFor();
+      await page.goto(dashboardUrl);
+    },
+  };
+  for (const [how, refuse] of Object.entries(refusals)) {
+    it(`a user who ${how} that consent is signed in all the same, and is not asked again`, async () => {
+      await using strict = await TestProvider.start({ hasDefaultRules: true });
+      strict.accessTokenSeconds = 3600;
+      strict.users.set("q7Zr", { groups: ["support"], name: "Support" });
+      await using other = await startDashboard(strict, ["--oidc-scope", "openid offline_access", "--oidc-resource", RESOURCE]);
+      await ok(ROOT, `${other.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/support", scope: SUPPORT } });
+      const page = await other.open("#/streams");
+      await press(page, "Sign in");
+      await Promise.all([page.waitForRequest(/prompt=consent/), answerProvider(page, "q7Zr")]);
+      await refuse(page, other.adminUrl);
+      await page.getByRole("button", { name: "Signed in as Support" }).waitFor();
 
-    await press(page, "Log out");
-    await press(page, "Sign in");
-    await answerProvider(page, "q7Zr");
-    await page.getByRole("button", { name: "Signed in as Support" }).waitFor();
+      await press(page, "Log out");
+      expect(await page.evaluate("JSON.stringify(sessionStorage)")).not.toContain("eyJ");
+      await press(page, "Sign in");
+      await answerProvider(page, "q7Zr");
+      await page.getByRole("button", { name: "Signed in as Support" }).waitFor();
+    });
+  }
+
+  it("a token that is too large for a request gets that cause", async () => {
+    const page = await dashboard.open("");
+    await page.getByLabel("Token", { exact: true }).fill("t".repeat(65_520));
+    await press(page, "Log in");
+    await untilAlert(page, /65520 bytes.*fewer roles/);
+  });
+
+  it("a user's name cannot reverse their subject in the recent acts", async () => {
+    await ok(ROOT, `${dashboard.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/cleaner", scope: CLEANER } });
+    const token = await provider.sign({ sub: "ecila", name: "bob\u202e", groups: ["cleaner"] });
+    for (const method of ["PUT", "DELETE"]) await ok(token, `${dashboard.picoUrl}/reversed`, { method });
+    const page = await dashboard.open("");
+    await pasteToken(page);
+    await page.getByText("oidc/cleaner for bob\ufffd (ecila)").waitFor();
   });
 
   it("a provider that hangs holds up neither the page nor a pasted token", async () => {

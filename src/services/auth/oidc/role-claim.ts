@@ -12,7 +12,11 @@ export function readRoles(claims: Claims, path: string): readonly string[] | nul
   return [value].flat(2).flatMap((item) => {
     const roles = rolesIn(item);
     if (roles !== null) return roles;
-    throw wrongClaim(path, value, "--oidc-roles must name a claim that has a role, a list of roles, or an object whose keys are roles");
+    throw wrongClaim(
+      path,
+      value,
+      "--oidc-roles must name a claim that has a role, a list of roles, or an object that maps each role to true or to its organizations",
+    );
   });
 }
 
@@ -31,10 +35,13 @@ function rolesIn(item: unknown): readonly string[] | null {
   if (item === null) return [];
   if (typeof item === "string") return [item];
   if (Number.isSafeInteger(item)) return [String(item)];
-  return isObject(item) && Object.values(item).every(isOrganizationMap) ? Object.keys(item) : null;
+  if (!isObject(item)) return null;
+  const values = Object.values(item);
+  if (values.every((value) => typeof value === "boolean")) return Object.keys(item).filter((role) => item[role] === true);
+  return values.every(isOrganizationMap) ? Object.keys(item) : null;
 }
 
-/** Zitadel maps each role to the organizations that grant it. The keys of other objects, such as `{ "admin": false }`, are not roles. */
+/** Zitadel maps each role to the organizations that grant it. The keys of other objects may be anything, such as clients. */
 function isOrganizationMap(value: unknown): boolean {
   return isObject(value) && Object.values(value).every((domain) => typeof domain === "string");
 }
