@@ -169,6 +169,8 @@ export class ErasedJobs {
     }
     const isUnread = ({ offset }: StoredRecord): boolean =>
       !state.hasJobAt({ streamId, offset }) && state.statusOf(streamId, offset) === "waiting";
+    // A job that has been read needs no override. A dead-letter queue often has no worker, which would free some.
+    if (state.overrides.isFull(streamId)) await this.deps.intake.fillBeyondBudget(() => !copies.some(isUnread));
     if (copies.some(isUnread)) state.overrides.requireRoom(streamId);
     const positions = copies.map((record) => ({ streamId, offset: record.offset, record }));
     const isDone = await this.#end(positions, "cancelled", ({ record, ...position }) => this.#takeJob(position, record));

@@ -1,6 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { ErasedJobs } from "../../../../src/services/queues/erasure/erased-jobs.ts";
+import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -98,6 +99,16 @@ describe("the queues that read the dead letters of an erased key", () => {
     await postDead(second, { ...ERASED, body: "sent" });
     await erase(first);
     expect(bodiesOf(await second.dead())).toEqual(["unrelated", "sent"]);
+  });
+
+  test("read up to them if they have no room to note more jobs of the backlog", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
+    const reader = await createSibling(queue, "failed");
+    await postDead(queue, ERASED, OTHER);
+    using _full = spyOn(OffsetOverrides.prototype, "isFull").mockReturnValue(true);
+    await erase(queue);
+    expect(bodiesOf(await reader.receive())).toEqual(["other"]);
   });
 
   test("lose the copies that their redrives have made", async () => {
