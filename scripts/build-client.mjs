@@ -30,6 +30,12 @@ const STAMP = join(OUTPUT, "client.sha256");
  */
 const PRIVATE_MEMBER = /^ +(#private|private (static )?(readonly )?\w+\??);\r?\n/gm;
 
+/**
+ * The compiler begins each CommonJS module by setting its exports to undefined, which only an import cycle could notice. The entries keep
+ * that line, because it leaves their exports configurable for test runners that replace them.
+ */
+const EXPORT_PLACEHOLDERS = /^(exports\.\w+ = )+void 0;\r?\n/gm;
+
 async function loadCompiler() {
   if (!existsSync(join(PACKAGE_ROOT, "node_modules", "typescript"))) {
     // The compiler comes with the server's packages, because Elysia has it as a peer dependency.
@@ -106,7 +112,9 @@ for (const path of [STAMP, ES_MODULES, COMMONJS]) rmSync(path, { recursive: true
 for (const [path, code] of selectUsed(files, ".js")) {
   write(join(ES_MODULES, path), convert(code, ts.ModuleKind.ES2022));
   const withoutImportMeta = code.replaceAll("import.meta.url", 'require("node:url").pathToFileURL(__filename).href');
-  write(join(COMMONJS, path), convert(withoutImportMeta, ts.ModuleKind.CommonJS));
+  const commonJs = convert(withoutImportMeta, ts.ModuleKind.CommonJS);
+  const isEntry = ENTRIES.some((entry) => path === `${entry}/index.js`);
+  write(join(COMMONJS, path), isEntry ? commonJs : commonJs.replaceAll(EXPORT_PLACEHOLDERS, ""));
 }
 for (const [path, types] of selectUsed(files, ".d.ts")) write(join(COMMONJS, path), indentWithTabs(types.replaceAll(PRIVATE_MEMBER, "")));
 for (const entry of ENTRIES) write(join(ES_MODULES, entry, "index.d.ts"), `export * from "../../commonjs/${entry}/index.js";\n`);
