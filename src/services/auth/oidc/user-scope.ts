@@ -19,7 +19,7 @@ export function findSubjectProblem({ streams, consumerGroups = [], tokens }: Sco
   if (texts.length === 0) return null;
   const problem = `has ${PLACEHOLDER} as one segment of a name`;
   if (subject.includes("/")) return `${problem}, and the subject has a slash`;
-  if (subject === "." || subject === "..") return `${problem}, and the subject is no valid segment`;
+  if (subject === "." || subject === "..") return `${problem}, and the subject is not a valid segment`;
   // Such a user could issue a token that gives every user's streams away.
   if (subject.includes(PLACEHOLDER)) return `${problem}, and the subject contains ${PLACEHOLDER} itself`;
   const isTooLong = texts.some((text) => Buffer.byteLength(fillText(text, subject)) > STREAM_NAME_BYTES_MAX);

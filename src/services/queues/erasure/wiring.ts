@@ -32,6 +32,6 @@ export function defineErasureCalls({ define }: CallKinds<Features>) {
   const letterStreams = define("letterStreams", (queue, _: []) => queue.respondAfter(async () => letterStreamsOf(queue.context)), {
     since: 17,
   });
-  // A step is safe to repeat, so a lost response is no unknown outcome.
+  // A step is safe to repeat, so a lost response does not make its outcome unknown.
   return { cancelErased: readOnly(cancelErased), letterStreams: readOnly(letterStreams) };
 }

@@ -158,8 +158,8 @@ test.each([
 
 test.each([
   ["samlp|corp|staff/1", "has a slash"],
-  [".", "no valid segment"],
-  ["..", "no valid segment"],
+  [".", "not a valid segment"],
+  ["..", "not a valid segment"],
   ["{sub}", "contains {sub} itself"],
   ["é".repeat(510), "more than 1024 bytes"],
 ])("subject %# gets in, unless the scope has to hold it", async (sub, cause) => {

@@ -91,7 +91,7 @@ export class ErasedStreamReader extends ErasureActor {
     this.#check(reading, stream, request, await this.askOwner(reading.what, stream.name, ({ service }) => service.read(request)));
   }
 
-  /** Any node reads the data objects, whoever owns the stream. */
+  /** Any node reads the data objects, even if another owns the stream. */
   async #readStore(name: string, stream: StreamEntry): Promise<void> {
     const request = this.#drawRequest(name, stream);
     const reading = this.#begin("read of the store", name);
