@@ -1,5 +1,6 @@
 /** Dialogs and toasts. Escape closes a dialog and restores the previous focus. */
 import { element, field, uniqueId } from "./dom.js";
+import { FormChanges } from "./form-changes.js";
 import { errorMessage } from "./requests.js";
 
 const TOAST_MS = 6000;
@@ -15,26 +16,41 @@ export function showToast(text) {
   setTimeout(() => toast.remove(), TOAST_MS);
 }
 
-/** Opens a modal form. If `submit` throws, the form stays open and shows the error. `isReady` enables the submit button. */
-export function openDialog({ title, content, submitLabel, isDanger = false, hasCancel = true, isReady = () => true, submit }) {
+/**
+ * Opens a modal form. If `submit` throws, the form stays open and shows the error. `isReady` enables the submit button. Both receive
+ * `{ isChanged }`, which takes fields, so that a form can send only what its user has changed.
+ *
+ * Only the two buttons discard what the user has typed. After Escape or a visit to another page, it returns with the dialog. `subject`
+ * names what the dialog acts on, if its title and values could be the same for something else.
+ */
+export function openDialog(options) {
+  const { title, subject = null, content, submitLabel, isDanger = false, hasCancel = true, keepsDraft = true } = options;
+  const { isReady = () => true, submit } = options;
+  // Both clicks of a double click get here if the dialog loads something first.
+  const opened = [...document.querySelectorAll("dialog[open]")].find((each) => each.querySelector("h2").textContent === title);
+  if (opened !== undefined) return opened;
+
   const titleId = uniqueId("title");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const action = element("button", { type: "submit", class: isDanger ? "danger" : "primary" }, submitLabel);
   // Jobs can be cancelled, so next to a button that destroys something, "Cancel" could mean either.
   const cancel = element("button", { type: "button", onclick: () => dialog.close() }, isDanger ? "Go back" : "Cancel");
-  const form = element(
-    "form",
-    { method: "dialog" },
-    element("h2", { id: titleId, class: "dialog-title" }, title),
-    content,
-    element("div", { class: "dialog-foot" }, problem, element("div", { class: "dialog-actions" }, hasCancel && cancel, action)),
-  );
+  const heading = element("h2", { id: titleId, class: "dialog-title" }, title);
+  const foot = element("div", { class: "dialog-foot" }, problem, element("div", { class: "dialog-actions" }, hasCancel && cancel, action));
+  const form = element("form", { method: "dialog" }, heading, content, foot);
   const dialog = element("dialog", { "aria-labelledby": titleId }, form);
+  const changes = new FormChanges(form, [title, subject]);
+  const state = { isChanged: (...fields) => changes.isChanged(fields) };
   let isSending = false;
+  /** Whether the user has typed something. */
+  let hasDraft = false;
   const updateButton = () => {
-    action.disabled = isSending || !isReady();
+    action.disabled = isSending || !isReady(state);
   };
-  form.addEventListener("input", updateButton);
+  form.addEventListener("input", () => {
+    hasDraft = changes.isChanged();
+    updateButton();
+  });
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     if (action.disabled) return;
@@ -42,31 +58,69 @@ export function openDialog({ title, content, submitLabel, isDanger = false, hasC
     updateButton();
     problem.textContent = "";
     try {
-      if ((await submit()) !== STAY_OPEN) return dialog.close();
+      if ((await submit(state)) !== STAY_OPEN) return dialog.close();
     } catch (error) {
       // The user may have closed the dialog while its request was in flight.
       if (!dialog.open) showToast(errorMessage(error));
+      if (!dialog.open && keepsDraft) changes.keepDraft();
       problem.textContent = errorMessage(error);
     }
     isSending = false;
     updateButton();
   });
-  // The second click of a double click that opened the dialog must neither confirm nor close it.
-  const ignoreRepeat = (event) => {
-    if (event.detail < 2 || ![dialog, action, cancel].includes(event.target)) return;
-    event.preventDefault();
-    event.stopImmediatePropagation();
-  };
-  dialog.addEventListener("click", ignoreRepeat, { capture: true });
-  // Close on a click outside the box. A click inside has a different target.
-  dialog.addEventListener("click", (event) => {
-    if (event.target === dialog) dialog.close();
+  ignoreRepeatedClicks(dialog, [dialog, action, cancel]);
+  onClickOutside(dialog, () => hasDraft || dialog.close());
+  dialog.addEventListener("cancel", ({ target }) => {
+    if (target === dialog && hasDraft && keepsDraft && !isSending) changes.keepDraft();
   });
   dialog.addEventListener("close", () => dialog.remove(), { once: true });
   updateButton();
   document.body.append(dialog);
   dialog.showModal();
+  if (keepsDraft && changes.restoreDraft()) heading.after(draftNotice(changes));
   return dialog;
+}
+
+/** A dialog belongs to the page that opened it. This closes all as Escape would, so that their drafts are kept. */
+export function dismissDialogs() {
+  for (const dialog of document.querySelectorAll("dialog[open]")) {
+    dialog.dispatchEvent(new Event("cancel"));
+    dialog.close();
+  }
+}
+
+/** The second click of a double click that opened the dialog must neither confirm nor close it. */
+function ignoreRepeatedClicks(dialog, targets) {
+  const ignore = (event) => {
+    if (event.detail < 2 || !targets.includes(event.target)) return;
+    event.preventDefault();
+    event.stopImmediatePropagation();
+  };
+  dialog.addEventListener("click", ignore, { capture: true });
+}
+
+/** A click inside the box has a different target. A drag across its edge does not, so both of its ends are checked. */
+function onClickOutside(dialog, listener) {
+  let isOutside = false;
+  dialog.addEventListener("pointerdown", ({ target }) => {
+    isOutside = target === dialog;
+  });
+  dialog.addEventListener("pointerup", ({ target }) => {
+    isOutside &&= target === dialog;
+  });
+  dialog.addEventListener("click", ({ target }) => {
+    if (isOutside && target === dialog) listener();
+  });
+}
+
+function draftNotice(changes) {
+  const onclick = () => {
+    changes.undo();
+    notice.remove();
+  };
+  const startOver = element("button", { type: "button", onclick }, "Start over");
+  const notice = element("p", { class: "draft-notice", role: "status" }, "This has what you typed earlier, and did not send.", startOver);
+  return notice;
 }
 
 /** Opens a confirmation dialog whose button is enabled only after the user types the exact name of the stream or topic. */
@@ -78,5 +132,7 @@ export function confirmByName({ title, name, noun = "stream", consequence, field
     element("p", { class: "name-to-type" }, element("code", {}, name)),
     field(`Type the name of the ${noun} to confirm`, typed),
   ];
-  return openDialog({ title, content, submitLabel, isDanger: true, isReady: () => typed.value === name && isReady(), submit });
+  const isConfirmed = (state) => (typed.value === name || typed.value.trim() === name) && isReady(state);
+  // A confirmation is never filled in beforehand.
+  return openDialog({ title, content, submitLabel, isDanger: true, keepsDraft: false, isReady: isConfirmed, submit });
 }

@@ -8,6 +8,7 @@ import { wireSignIn } from "./auth/sign-in.js";
 import { showTokens } from "./auth/tokens-page.js";
 import { showStreams } from "./catalog/page.js";
 import { repaintCharts } from "./charts.js";
+import { dismissDialogs } from "./dialogs.js";
 import { element } from "./dom.js";
 import { showGroups } from "./group/list-page.js";
 import { showGroup } from "./group/page.js";
@@ -101,8 +102,7 @@ function showRoute() {
     return;
   }
   current?.abort.abort();
-  // A dialog belongs to the page that opened it.
-  for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
+  dismissDialogs();
   const abort = new AbortController();
   const root = element("div", { class: "page" });
   main.replaceChildren(root);

@@ -17,9 +17,11 @@ test("the form offers the server's operations and audiences", () => {
   expect(Object.keys(AUDIENCE_LABELS).sort()).toEqual([...AUDIENCES].sort());
 });
 
-test("a line is a prefix only if it ends with a star", () => {
+test("a name is a prefix only if it ends with a star or a slash, and is not quoted", () => {
   const matchers = [{ prefix: "" }, { prefix: "/chat/" }, { exact: "/a*b" }, { exact: "/dir/" }];
-  expect(parseMatchers("*\n chat/* \n\n/a*b\r\n/dir/", "/")).toEqual(matchers);
+  expect(parseMatchers('*\n chat/* \n\n"/a*b"\r\n"/dir/"', "/")).toEqual(matchers);
+  expect(parseMatchers("/crm/, shop/*,/one", "/")).toEqual([{ prefix: "/crm/" }, { prefix: "/shop/" }, { exact: "/one" }]);
+  expect(() => parseMatchers("/crm/* /shop/*", "/")).toThrow('"/crm/* /shop/*" has a * before its end');
   expect(parseMatchers("/mail-*", "/")).toEqual([{ startsWith: "/mail-" }]);
   expect(parseTextMatchers("svc/*\nci-*")).toEqual([{ prefix: "svc/" }, { prefix: "ci-" }]);
 });

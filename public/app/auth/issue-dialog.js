@@ -7,7 +7,7 @@ import { issueToken } from "./api.js";
 import { checkbox, checkboxGroup, chosen } from "./checkboxes.js";
 import { makeFurtherStreams } from "./further-streams.js";
 import { makeLimitFields } from "./limits.js";
-import { ROLES, scopeOfRole } from "./roles.js";
+import { isNarrowed, ROLES, scopeOfRole } from "./roles.js";
 import {
   ABILITIES,
   AUDIENCE_LABELS,
@@ -129,10 +129,6 @@ export function openIssueDialog(own, onIssued) {
   openDialog({ title: "Issue a token", content, submitLabel: "Issue", isReady: () => id.value.trim() !== "", submit });
 }
 
-function isNarrowed(streams) {
-  return !streams.some(({ prefix }) => prefix === "" || prefix === "/");
-}
-
 function roleSelect(own) {
   const isWithinOwn = (role) => {
     const { groups, ops } = scopeOfRole(role, { isNarrowed: isNarrowed(own.streams) });
@@ -150,12 +146,12 @@ function roleSelect(own) {
 function matcherHint(noun, own) {
   const isEverything = own.some(({ prefix }) => prefix === "");
   const limit = isEverything ? "* alone means all." : `Yours covers ${own.map(formatMatcher).join(", ") || "none"}.`;
-  return `One ${noun} per line. A * at its end stands for any text. ${limit}`;
+  return `Separate them with commas or lines. A * at the end of the ${noun} stands for any text. ${limit}`;
 }
 
 function groupsHint(own) {
   const otherwise = own === undefined ? "any group on its streams" : `yours: ${formatNames(own) || "none"}`;
-  return `The groups that it may join, reset or delete, one per line. Leave it empty for ${otherwise}.`;
+  return `The groups that it may join, reset or delete. Leave it empty for ${otherwise}.`;
 }
 
 function expirySelect(ownExpiryMs) {

@@ -1,6 +1,8 @@
 /** A token's limits and usage: their text in the list, and their fields in the form that issues a token. */
+
 import { element, field } from "../dom.js";
 import { formatBytes, formatCompact, formatCount, formatNumberOf } from "../format.js";
+import { typedCount } from "../typed-values.js";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -55,12 +57,16 @@ export function makeLimitFields(own = {}) {
       LIMITS.map(({ label }, at) => field(label, inputs[at])),
     ),
   );
-  const read = () => Object.fromEntries(LIMITS.flatMap((limit, at) => parseLimit(limit, inputs[at].value.trim())));
+  const read = () => Object.fromEntries(LIMITS.flatMap((limit, at) => parseLimit(limit, inputs[at])));
   return { node, read };
 }
 
-function parseLimit({ name, label, unit }, text) {
-  if (text === "") return [];
-  if (!(unit === 1 ? /^\d+$/ : /^\d+(\.\d+)?$/).test(text)) throw new Error(`${label} must be a number, such as 100, or empty.`);
-  return [[name, Math.round(Number(text) * unit)]];
+function parseLimit({ name, label, unit }, input) {
+  try {
+    const isFraction = unit > 1 && /^\d+\.\d+$/.test(input.value.trim());
+    const value = isFraction ? Number(input.value) : typedCount(input);
+    return value === null ? [] : [[name, Math.round(value * unit)]];
+  } catch (error) {
+    throw new Error(`${label} must be a number, such as 100, or empty, but is "${input.value.trim()}".`, { cause: error });
+  }
 }

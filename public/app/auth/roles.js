@@ -1,5 +1,5 @@
-/** The roles of `src/domain/auth/roles.ts`, for the form that issues a token. A test keeps the two alike. */
-import { VIEW_OPERATIONS } from "./scope.js";
+/** The roles of `src/domain/auth/roles.ts`, to issue a token and to name the role of one. A test keeps the two alike. */
+import { ABILITIES, hasAbility, VIEW_OPERATIONS } from "./scope.js";
 
 const NONE = { read: false, write: false };
 const READ = { read: true, write: false };
@@ -27,4 +27,16 @@ export const ROLES = {
 export function scopeOfRole(role, { isNarrowed }) {
   const { scope, narrowedScope = scope } = ROLES[role];
   return isNarrowed ? narrowedScope : scope;
+}
+
+export function isNarrowed(streams) {
+  return !streams.some(({ prefix }) => prefix === "" || prefix === "/");
+}
+
+/** A token does not store its role, so this returns the label of the role that has exactly its permissions, or null. */
+export function roleLabelOf(scope) {
+  if (scope.streams.some(({ ops }) => ops !== undefined)) return null;
+  const summaryOf = (each) => JSON.stringify([ABILITIES.map((ability) => hasAbility(each, ability)), each.ops.toSorted(), each.tokens]);
+  const isMatch = (role) => summaryOf(scopeOfRole(role, { isNarrowed: isNarrowed(scope.streams) })) === summaryOf(scope);
+  return ROLES[Object.keys(ROLES).find(isMatch)]?.label ?? null;
 }

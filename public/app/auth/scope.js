@@ -1,4 +1,5 @@
 /** Converts between a token's scope and the text that the user reads and types. */
+import { typedList } from "../typed-values.js";
 
 /** Each flag of a scope's `groups`, and the operations that it stands for. */
 export const ABILITIES = [
@@ -76,13 +77,20 @@ export function formatNames(matchers) {
   return matchers.map(format).join(", ");
 }
 
-/** Parses one token id per line. A `*` at its end stands for any text. `lead` is put before a line that lacks it. */
+/**
+ * Parses a list of token ids. A `*` at the end of one stands for any text, and so does the end of one that ends with a slash. An id in
+ * double quotes is exact. `lead` is put before an id that lacks it.
+ */
 export function parseTextMatchers(text, lead = "") {
-  const lines = text.split("\n").map((line) => line.trim());
-  return lines
-    .filter((line) => line !== "")
-    .map((line) => (line === "*" || line.startsWith(lead) ? line : lead + line))
-    .map((line) => (line.endsWith("*") ? { prefix: line.slice(0, -1) } : { exact: line }));
+  return typedList({ value: text }).map((item) => {
+    const name = item === "*" || item.startsWith(lead) ? item : lead + item;
+    if (text.includes(`"${item}"`)) return { exact: name };
+    if (name.slice(0, -1).includes("*")) {
+      throw new Error(`"${item}" has a * before its end. Separate names with commas, and put one that really has a * in double quotes.`);
+    }
+    if (name.endsWith("*")) return { prefix: name.slice(0, -1) };
+    return name.endsWith("/") ? { prefix: name } : { exact: name };
+  });
 }
 
 /** Like `parseTextMatchers`, for the names of streams or groups. */

@@ -1,9 +1,11 @@
 /** The button in the top bar that says who is signed in, and its dialog with what their token allows. */
+
 import { openDialog } from "../dialogs.js";
 import { element, setText } from "../dom.js";
 import { formatInstant } from "../format.js";
 import { definitionList } from "../pages/details-view.js";
 import { describeLimits } from "./limits.js";
+import { roleLabelOf } from "./roles.js";
 import { describeAbilities, formatNames } from "./scope.js";
 
 /** Returns a function that shows the feed's identity. */
@@ -25,6 +27,7 @@ function openIdentityDialog({ id, subject = null, user = null, scope, limits }) 
     ["User", user],
     ["Subject", subject],
     ["Token", id],
+    ["Role", roleLabelOf(scope)],
     ["Permissions", describeAbilities(scope).join(", ")],
     ["Streams", formatNames(scope.streams) || "none named"],
     ["Consumer groups", scope.consumerGroups === undefined ? null : formatNames(scope.consumerGroups) || "none"],

@@ -11,6 +11,7 @@ import { openIssueDialog } from "./issue-dialog.js";
 import { describeLimits, describeUsage } from "./limits.js";
 import { REQUESTS } from "./permissions.js";
 import { restrict } from "./restrict.js";
+import { roleLabelOf } from "./roles.js";
 import { AUDIENCE_LABELS, describeAbilities, formatMatcher, formatNames } from "./scope.js";
 
 const COLUMNS = ["Id", "Permissions", "Streams", "Accepted by", "Limits", "Usage", "Expires", "Issued"];
@@ -120,8 +121,9 @@ function tokenRow({ id, scope, limits, createdAtMs, issuedBy, countsAgainst, usa
   const note = (text) => (text === null ? null : element("p", { class: "hint" }, text));
   const lines = (texts, otherwise) =>
     texts.length === 0 ? [otherwise] : texts.map((text) => element("p", { class: "figure-line" }, text));
+  const role = roleLabelOf(scope);
   const cells = [
-    [describeAbilities(scope).join(", "), note(managed)],
+    [role && element("p", {}, element("strong", {}, role)), describeAbilities(scope).join(", "), note(managed)],
     [
       scope.streams.length === 0 ? "none named" : scope.streams.map((matcher) => element("p", { class: "mono" }, formatNames([matcher]))),
       note(scope.consumerGroups === undefined ? null : `consumer groups: ${formatNames(scope.consumerGroups) || "none"}`),

@@ -1,4 +1,5 @@
 /** Streams and topics share their URLs. This shows a stream's page until the node says that the name is a topic's, and back again. */
+import { dismissDialogs } from "../dialogs.js";
 import { showTopic } from "../topic/page.js";
 import { showStream } from "./stream.js";
 
@@ -17,7 +18,7 @@ export function showStreamOrTopic(root, firstRoute, context) {
   const openStream = () => open(showStream, { onTopic: (head) => open(showTopic, { head, onReplaced }) });
   const onReplaced = () => {
     // An open dialog would act on segments that no longer exist.
-    for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
+    dismissDialogs();
     openStream();
   };
   context.signal.addEventListener("abort", () => abort.abort(), { once: true });

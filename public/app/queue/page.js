@@ -1,4 +1,5 @@
 /** The page for one work queue. It shows the queue's overview or one of its jobs, and refreshes that on each poll of the node feed. */
+import { dismissDialogs } from "../dialogs.js";
 import { element, setText } from "../dom.js";
 import { errorMessage, isDenied } from "../requests.js";
 import { queuesHref } from "../routes.js";
@@ -58,7 +59,7 @@ export function showQueue(root, firstRoute, { feed, signal, navigate }) {
   const titleOf = () => (route.job === "" ? `Queue ${name}` : `Job · ${name}`);
   /** Does what `main.js` does for a new page. On the way back from a job, its row gets the focus instead of the heading. */
   const announce = (previous) => {
-    for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
+    dismissDialogs();
     document.title = `${titleOf()} · PicoMQ`;
     window.scrollTo(0, 0);
     const isBackInList = route.job === "" && route.view === "jobs" && overview.jobs.focusJob(previous);
