@@ -6,6 +6,7 @@ import type { ScopeInput } from "../../src/domain/auth/scope.ts";
 import { type ErrorCode, PicoError } from "../../src/lib/errors.ts";
 import { ClusterAudit } from "../../src/node/admin/service/cluster-audit.ts";
 import type { AuditEntry } from "../../src/services/audit/entry.ts";
+import { Jobs } from "../../src/services/queues/jobs/jobs.ts";
 import { QueueJobs } from "../../src/services/queues/service/job-service.ts";
 import { QueueProtection } from "../../src/services/queues/service/queue-protection.ts";
 import { FakeProcess } from "../cli/fake-process.ts";
@@ -68,6 +69,13 @@ describe.each([
       { act: "redrive_job", detail: `${batch.slice(0, 3).join(", ")} and 1 more`, jobs: 4, ...who },
       { act: "redrive_dead_letters", jobs: 2, ...who },
     ]);
+  });
+
+  test("each cancel of a batch has the line of a single cancel", async () => {
+    const [single, ...batch] = await fail(3);
+    await post(`/messages/${single}/cancel?state=dead`);
+    await post("/cancels", { requests: [...batch, "nonsense"].map((ref) => ({ ref })) });
+    expect(takeLines()).toEqual([single, ...batch].map((detail) => ({ act: "cancel_job", detail, ...who })));
   });
 
   test("a rerun, an edit and the retry of a delayed job are told apart", async () => {
@@ -272,7 +280,7 @@ describe("a request that fails halfway", () => {
   test("a retry whose outcome is unknown has a line, alone and in a batch", async () => {
     const ref = await deadFamily("unsure");
     const { retryTag: tag } = await ok(ROOT, urlOf(`unsure/messages/${ref}`));
-    using _retries = failRetriesOf(ref, "unknown_outcome");
+    using _retries = spyOn(Jobs.prototype, "change").mockImplementation(() => Promise.reject(new PicoError("unknown_outcome", "failed")));
     await expect(post(`unsure/messages/${ref}/retry?tag=${tag}`)).rejects.toThrow("failed");
     await expect(post("unsure/retries", { requests: [{ ref, tag }] })).rejects.toThrow("failed");
     const line = { act: "retry_job", name: "unsure", detail: ref, token: "root", outcome: "unknown" };

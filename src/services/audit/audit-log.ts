@@ -179,7 +179,7 @@ function fieldsOf({ act, name, detail, records, jobs, token, subject, user, addr
 }
 
 /** A protocol's own error has the service's as its cause. */
-function mayHaveTakenEffect(error: unknown): boolean {
+export function mayHaveTakenEffect(error: unknown): boolean {
   if (isPicoError(error)) return error.code === "unknown_outcome" || error.code === "durability" || error.details.isPartial === true;
   return error instanceof Error && mayHaveTakenEffect(error.cause);
 }

@@ -303,6 +303,7 @@ export const QUEUE_ACTIONS: Actions = {
     ways: {
       HTTP: request("DELETE", "/messages/{ref}"),
       "HTTP with a state": request("POST", "/messages/{ref}/cancel?state=ready"),
+      "HTTP, in a batch": (caller, scene) => request("POST", "/cancels", { requests: [{ ref: scene.prepared }] })(caller, scene),
       "HTTP, to withhold it first": request("POST", "/withheld", { id: "a", refs: [] }),
       "HTTP, to release it": request("DELETE", "/withheld?id=a"),
       client: (caller, scene) => jobOf(caller, scene).cancel(),

@@ -111,6 +111,7 @@ const ROWS: readonly Row[] = [
     input: ({ name, deadRef: ref, deadTag: tag }) => ({ cursor: redriveCursorOf(name, ref, tag) }),
   },
   { request: `POST ${QUEUE}/messages/{ref}/rerun`, ref: "deadRef", input: () => ({}) },
+  { request: `POST ${QUEUE}/cancels`, input: ({ delayedRef }) => ({ requests: [{ ref: delayedRef }] }) },
   { request: `POST ${QUEUE}/retries`, input: ({ delayedRef }) => ({ requests: [{ ref: delayedRef, tag: "delayed-0" }] }) },
   { request: `PUT ${QUEUE}/messages/{ref}/output`, ref: "leasedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/output`, ref: "leasedRef", input: ({ receipt }) => ({ receipt, progress: [1] }) },

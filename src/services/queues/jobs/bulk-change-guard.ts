@@ -12,11 +12,17 @@ import { settlesWithin } from "../../../lib/clock.ts";
 import type { JobOrigin, ListedState } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../core/context.ts";
 import type { DeadLetterActions } from "../dead-letters/redrive-and-purge.ts";
-import { type Found, ignoreMissingJob, type Jobs } from "./jobs.ts";
+import type { Position } from "../state/entries/entry.ts";
+import { ignoreMissingJob, type Jobs } from "./jobs.ts";
 
-const CONCURRENT_LOOKUPS_MAX = 16;
 /** A request waits this long for the dead-letter queue, which may be unavailable. The dead letters are then withheld in the background. */
 const DEAD_LETTER_QUEUE_WAIT_MS = 10_000;
+
+/** A job without its record, so that a long list of large jobs takes little memory. */
+interface Withheld extends Position {
+  readonly state: ListedState;
+  readonly deadAtMs: number | undefined;
+}
 
 interface BulkChangeGuardDeps {
   readonly jobs: Jobs;
@@ -34,8 +40,8 @@ export class BulkChangeGuard {
    * The client later releases the jobs by `requestId`.
    */
   async withholdJobs(requestId: string, origins: readonly JobOrigin[], state: ListedState | null): Promise<number> {
-    const found = (await this.#find(origins)).filter(({ job }) => state === null || job.state === state);
-    for (const each of found) this.context.withheld.add(requestId, each, { isDead: each.job.state === "dead" });
+    const found = (await this.#find(origins)).filter((job) => state === null || job.state === state);
+    for (const each of found) this.context.withheld.add(requestId, each, { isDead: each.state === "dead" });
     await this.#withholdInDeadLetterQueue(requestId, found);
     return found.length;
   }
@@ -45,7 +51,7 @@ export class BulkChangeGuard {
    * `withholdJobs`, it withholds nothing in this queue, so the children of those jobs can still be delivered.
    */
   async withholdLetters(requestId: string, origins: readonly JobOrigin[]): Promise<number> {
-    const letters = (await this.#find(origins)).filter(({ job }) => job.state === "dead");
+    const letters = (await this.#find(origins)).filter(({ state }) => state === "dead");
     await this.#withholdInDeadLetterQueue(requestId, letters);
     return letters.length;
   }
@@ -56,19 +62,26 @@ export class BulkChangeGuard {
   }
 
   /** Leaves out the jobs that have ended or are unknown. */
-  async #find(origins: readonly JobOrigin[]): Promise<Found[]> {
-    const found = await mapConcurrently(origins, CONCURRENT_LOOKUPS_MAX, async (origin) => {
+  async #find(origins: readonly JobOrigin[]): Promise<Withheld[]> {
+    const { records, clock } = this.context;
+    const found: Withheld[] = [];
+    for (let at = 0; at < origins.length; ) {
       // A lookup that finds its record in the cache never waits for I/O. So yield to the event loop, or a long list would block other
       // requests.
-      await new Promise<void>((resolve) => this.context.clock.soon(resolve));
-      return this.deps.jobs.findJobOrCopy(origin).catch(ignoreMissingJob);
-    });
-    return found.filter((each) => each !== null);
+      await new Promise<void>((resolve) => clock.soon(resolve));
+      const slice = origins.slice(at, at + records.concurrentLookupsMax);
+      const jobs = await mapConcurrently(slice, slice.length, (origin) => this.deps.jobs.findJobOrCopy(origin).catch(ignoreMissingJob));
+      for (const { streamId, offset, job } of jobs.filter((each) => each !== null)) {
+        found.push({ streamId, offset, state: job.state, deadAtMs: job.deadAtMs });
+      }
+      at += slice.length;
+    }
+    return found;
   }
 
-  async #withholdInDeadLetterQueue(requestId: string, found: readonly Found[]): Promise<void> {
+  async #withholdInDeadLetterQueue(requestId: string, found: readonly Withheld[]): Promise<void> {
     // Only a job whose dead letter is already stored has `deadAtMs`, and can be in a dead-letter queue.
-    const letters = found.filter(({ job }) => job.deadAtMs !== undefined);
+    const letters = found.filter(({ deadAtMs }) => deadAtMs !== undefined);
     const withholding = this.deps.actions.withholdLetters(requestId, letters);
     this.context.inBackground(withholding);
     await settlesWithin(this.context.clock, withholding, DEAD_LETTER_QUEUE_WAIT_MS);

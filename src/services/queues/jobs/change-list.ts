@@ -1,0 +1,76 @@
+/**
+ * Runs a list of cancels or retries, and collects an outcome for each. The caller says how one job is changed.
+ *
+ * The list is split into slices, with a turn of the event loop between them. The changes of a slice start together, so that their lookups
+ * share reads. Those with the same key take effect in the order of the list, and none does after one of them has failed.
+ */
+import type { Clock } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { JobChange, ListedChange, ListedOutcome } from "../definitions/queue-service.ts";
+
+/** After this time, no further slice begins, and no change that has had to wait for its turn. */
+const LIST_MS = 2000;
+
+interface ChangeListDeps<Change> {
+  readonly clock: Pick<Clock, "monotonicMs" | "soon">;
+  /** Returns the number of changes in the next slice. */
+  readonly sliceSize: () => number;
+  /** Changes one job. It may look the job up at once, but must await `waitForTurn` before it changes anything, and not catch its error. */
+  readonly apply: (change: Change, waitForTurn: () => Promise<void>) => Promise<JobChange>;
+}
+
+/** Ends a change whose turn will not come. */
+class Skipped extends Error {
+  override readonly name = "Skipped";
+}
+
+export async function runChangeList<Change extends ListedChange>(
+  changes: readonly Change[],
+  { clock, sliceSize, apply }: ChangeListDeps<Change>,
+): Promise<ListedOutcome[]> {
+  const deadlineMs = clock.monotonicMs() + LIST_MS;
+  /** For each key, resolves once its changes so far have ended, with whether all have succeeded. */
+  const progressByKey = new Map<string, Promise<boolean>>();
+
+  const run = async (change: Change, earlier: Promise<boolean> | undefined): Promise<ListedOutcome> => {
+    const waitForTurn = async (): Promise<void> => {
+      if (earlier !== undefined && (!(await earlier) || clock.monotonicMs() >= deadlineMs)) throw new Skipped();
+    };
+    try {
+      return await apply(change, waitForTurn);
+    } catch (error) {
+      if (error instanceof Skipped) return null;
+      if (!isPicoError(error)) throw error;
+      return { error: { code: error.code, message: error.message, details: error.details } };
+    }
+  };
+
+  const start = (change: Change): Promise<ListedOutcome> => {
+    // Without a key, only a job that is listed twice waits.
+    const key = change.key ?? change.ref;
+    const earlier = progressByKey.get(key);
+    const running = run(change, earlier);
+    const progress = running.then(
+      (outcome) => isJobChange(outcome) && (earlier ?? true),
+      () => false,
+    );
+    progressByKey.set(key, progress);
+    return running;
+  };
+
+  const outcomes: ListedOutcome[] = [];
+  while (outcomes.length < changes.length && clock.monotonicMs() < deadlineMs) {
+    const slice = changes.slice(outcomes.length, outcomes.length + sliceSize());
+    for (const result of await Promise.allSettled(slice.map(start))) {
+      if (result.status === "rejected") throw result.reason;
+      outcomes.push(result.value);
+    }
+    // Reads from the cache never wait for I/O, so the loop would block other requests.
+    if (outcomes.length < changes.length) await new Promise<void>((resolve) => clock.soon(resolve));
+  }
+  return changes.map((_, at) => outcomes[at] ?? null);
+}
+
+export function isJobChange(outcome: ListedOutcome | undefined): outcome is JobChange {
+  return outcome !== null && outcome !== undefined && "changed" in outcome;
+}

@@ -1,0 +1,137 @@
+/** `POST /cancels` and `POST /retries` with long lists. `retry-batches.test.ts` has the tags and keys of retries. */
+import { describe, expect, spyOn, test } from "bun:test";
+import { unavailable } from "../../../../src/lib/errors.ts";
+import { FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
+import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
+import { runChangeList } from "../../../../src/services/queues/jobs/change-list.ts";
+import { Jobs } from "../../../../src/services/queues/jobs/jobs.ts";
+import { MemoryNode } from "../../../support/memory-node.ts";
+import { AUTH, issue, ok, ROOT } from "../../auth/secure-cluster.ts";
+import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
+import { JobRequests } from "../job-requests.ts";
+
+async function change(queue: JobRequests, route: string, requests: readonly object[]) {
+  return (await queue.call("POST", route, { requests })).responses;
+}
+
+async function list(queue: JobRequests, state: string) {
+  return (await queue.call("GET", `/messages?state=${state}&limit=1000`)).messages;
+}
+
+describe.each([
+  ["on nodes of this release", undefined],
+  ["while an older node is live", FLOOR_VERSION],
+])("%s", (_, otherVersion) => {
+  async function start(cluster: PayloadCluster, settings: object = {}) {
+    const other = await cluster.start(2, otherVersion);
+    const queue = await JobRequests.create(cluster, { leaseMs: HOUR_MS, ...settings });
+    return { queue, elsewhere: otherVersion === undefined ? new JobRequests(cluster, other) : queue };
+  }
+
+  test("each cancel has its own outcome, and has the effects of a single one", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, elsewhere } = await start(cluster);
+    const succeeded = await queue.post({ id: "ended" });
+    await queue.ackAll();
+    const dead = await queue.post();
+    await queue.rejectAll();
+    const ready = await queue.post({ id: "waiting", output: true });
+    const delayed = await queue.post({ delayMs: HOUR_MS });
+    const output = await queue.openOutput(ready);
+    const requests = [succeeded, dead, ready, ready, "nonsense"].map((ref) => ({ ref }));
+    expect(await change(elsewhere, "/cancels", [...requests, { ref: delayed, state: "ready" }])).toEqual([
+      { status: "unchanged", previousState: "done" },
+      { status: "changed", previousState: "dead" },
+      { status: "changed", previousState: "ready" },
+      { status: "unchanged", previousState: "done" },
+      { status: "alone", mayHaveChanged: false, error: "bad_request", message: expect.stringContaining('"nonsense" is malformed') },
+      { status: "unchanged", previousState: "delayed" },
+    ]);
+    expect(await queue.eventsOf(output)).toMatchObject([{ outcome: "cancelled" }]);
+    const restarted = await queue.restart();
+    const resent = [await restarted.post({ id: "ended" }), await restarted.post({ id: "waiting" })];
+    expect(await restarted.fates(succeeded, dead, ready, delayed)).toEqual(["succeeded", "cancelled", "cancelled", "delayed"]);
+    expect(await restarted.fates(...resent)).toEqual(["ready", "ready"]);
+  });
+
+  test("the letters of a key are moved out of a dead-letter queue in the order of the list", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, elsewhere } = await start(cluster, { deadLetters: "/failed" });
+    await new JobRequests(cluster, queue.node, "failed").call("PUT", "", {});
+    await queue.sendAll(["a", "b", "c"]);
+    await queue.rejectAll();
+    const requests = (await list(queue, "dead")).map(({ ref, retryTag }) => ({ ref, tag: retryTag, key: "one" })).reverse();
+    expect(await change(elsewhere, "/retries", requests)).toEqual(Array(3).fill({ status: "changed", previousState: "dead" }));
+    expect((await queue.receive()).map(({ body }) => body)).toEqual(["c", "b", "a"]);
+  });
+});
+
+test("a thousand retries of one key, and a thousand cancels, share their reads", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { leaseMs: HOUR_MS });
+  await queue.sendAll(Array(1000).fill("a"));
+  await queue.rejectAll();
+  const letters = await list(queue, "dead");
+  const retries = letters.map(({ ref, retryTag }) => ({ ref, tag: retryTag, key: "one" }));
+  const cancels = letters.map(({ ref }) => ({ ref, state: "ready" }));
+  using reads = spyOn(ClusterStreams.prototype, "readRange");
+  expect(await change(queue, "/retries", retries)).toEqual(Array(1000).fill({ status: "changed", previousState: "dead" }));
+  expect(await change(queue, "/cancels", cancels)).toEqual(Array(1000).fill({ status: "changed", previousState: "ready" }));
+  expect(reads.mock.calls.length).toBeLessThan(50);
+  expect(await queue.errorOf("POST", "/cancels", { requests: [...cancels, cancels[0]] })).toStartWith("400");
+  expect(await (await queue.restart()).call("GET", "")).toMatchObject({ ready: 0, dead: 0 });
+});
+
+test("a change that fails after an effect says that it may have taken effect", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const refs = [await queue.post(), await queue.post(), await queue.post()];
+  using _cancels = spyOn(Jobs.prototype, "cancelInState").mockImplementation(async (_origin, state, { effects }) => {
+    if (state === "dead") effects.noteExternalChange();
+    throw unavailable("the dead-letter queue is down");
+  });
+  const failing = [
+    { ref: refs[0], state: "ready" },
+    { ref: refs[1], state: "dead" },
+  ];
+  expect(await change(queue, "/cancels", [...failing, { ref: refs[2] }])).toMatchObject([
+    { status: "alone", mayHaveChanged: false, error: "unavailable" },
+    { status: "alone", mayHaveChanged: true, error: "unknown_outcome" },
+    { status: "changed" },
+  ]);
+  expect(await queue.errorOf("POST", "/cancels", { requests: failing })).toStartWith("500 the request may have taken effect");
+});
+
+test("a list yields to the event loop between its slices, and begins none after its time is up", async () => {
+  let nowMs = 0;
+  const events: string[] = [];
+  const soon = (resume: () => void): void => {
+    events.push("yield");
+    resume();
+  };
+  const changes = [..."abcdef"].map((ref) => ({ action: "cancel", ref }) as const);
+  const outcomes = await runChangeList(changes, {
+    clock: { monotonicMs: () => nowMs, soon },
+    sliceSize: () => 2,
+    async apply({ ref }) {
+      events.push(ref);
+      nowMs += 600;
+      return { changed: true, previousState: "ready" };
+    },
+  });
+  expect(events).toEqual(["a", "b", "yield", "c", "d", "yield"]);
+  expect(outcomes.map((outcome) => outcome !== null)).toEqual([true, true, true, true, false, false]);
+});
+
+test("each cancel counts against the token's requests, and those beyond the limit change nothing", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const url = `${node.pico}/_sys/queues/jobs`;
+  await ok(ROOT, url, { method: "PUT" });
+  const send = () => ok(ROOT, `${url}/messages`, { method: "POST", body: { body: "a" } });
+  const body = { requests: (await Promise.all(Array.from({ length: 30 }, send))).map(({ ref }) => ({ ref })) };
+  const scope = { audiences: ["pico"], ops: ["read", "trim"], streams: [{ prefix: "/jobs" }], limits: { requestsPerSec: 2 } };
+  const { responses } = await ok(await issue(node, scope, "limited"), `${url}/cancels`, { method: "POST", body });
+  expect(responses[0].status).toBe("changed");
+  expect(responses.at(-1)).toEqual({ status: "alone", mayHaveChanged: false });
+  expect((await ok(ROOT, url)).ready).toBe(responses.filter(({ status }) => status === "alone").length);
+});
