@@ -19,6 +19,9 @@ export interface SegmentSelector {
   readonly id: number;
 }
 
+/** With `true`, each part in the response to an append lists which of the records it has. */
+export const INDEXES_PARAMETER = "indexes";
+
 const NUMBER = /^(?:0|[1-9]\d{0,14})$/;
 const SEGMENT_RANGE = /^([1-9]\d{0,8})(?:\.\.([1-9]\d{0,8}))?$/;
 

@@ -183,17 +183,6 @@ def test_appends_go_alone_if_no_thread_can_start(backlog, monkeypatch):
     assert backlog.run(TEXTS) == [1, 2, 3]
 
 
-@pytest.mark.parametrize("fault", [PASS, LOSE_RESPONSE])
-@pytest.mark.parametrize("header", ["pico-partitions", "pico-segments"])
-def test_appends_to_a_topic_are_not_combined(backlog, node, header, fault):
-    backlog.stream.delete()
-    node.request("PUT", backlog.stream.name, headers={header: "2"})
-    backlog.proxy.rule = first(1, fault)
-    assert all(isinstance(seq, int) for seq in backlog.run(TEXTS))
-    assert set(backlog.record_counts) == {1}
-    assert sorted(backlog.stored()) == sorted(TEXTS)
-
-
 def test_callers_that_may_have_different_tokens_share_no_request(backlog, name):
     backlog.stream = Client(backlog.proxy.url, token=lambda: "", retry_for=600).stream(name)
     assert backlog.run(TEXTS) == [1, 2, 3]

@@ -177,7 +177,7 @@ def test_retry_for_bounds_the_wait_behind_a_held_append(node, name, held):
     assert asyncio.run(main()) == [1, 0]
 
 
-def test_a_rejected_burst_is_retried_together(start_proxy, pico, name, monkeypatch):
+def test_a_rejected_burst_of_uncombined_appends_is_retried_together(start_proxy, pico, name, monkeypatch):
     count = 20
     pico.stream(name).create()
     stream = Client(start_proxy(first(count, STOPPING)).url).stream(name)
@@ -189,7 +189,7 @@ def test_a_rejected_burst_is_retried_together(start_proxy, pico, name, monkeypat
         return real_send(*args)
 
     async def main():
-        return await asyncio.gather(*(stream.append_async("a") for _ in range(count)))
+        return await asyncio.gather(*(stream.append_async("a", create=True) for _ in range(count)))
 
     with monkeypatch.context() as patch:
         patch.setattr(Connections, "send", send)

@@ -68,6 +68,8 @@ export interface TopicAppendRequest {
   readonly expectedPartitions?: number | undefined;
   /** The time since an earlier attempt began, which may still be on its way. If the topic had `expectedPartitions` then, they are used. */
   readonly retryAgeMs?: number | undefined;
+  /** Asks for the `indexes` of each part. @default false */
+  readonly listsIndexes?: boolean | undefined;
   /** See `AppendRequest`. */
   readonly mimeType: string | null;
   readonly payloads?: PayloadTerms | undefined;
@@ -82,7 +84,7 @@ export interface TopicAppendRequest {
 export interface StoredPart extends HashRange {
   readonly segmentId: number;
   readonly result: AppendResult;
-  /** Only for a queue's sender: which of the request's records these are. `result` then has their offsets even for a duplicate. */
+  /** Which of the request's records these are. A queue's sender always gets them, and `result` then has their offsets even for a duplicate. */
   readonly indexes?: readonly number[];
 }
 

@@ -10,7 +10,6 @@ Invariants:
 
 from __future__ import annotations
 
-import functools
 import itertools
 import threading
 import time
@@ -20,10 +19,11 @@ from dataclasses import dataclass, replace
 
 from ._concurrency.per_process import PerProcess
 from ._errors import PicoError
-from ._http.messages import Request, Response
+from ._http.messages import Request
 from ._http.retries import system_random
 from ._http.transport import Transport
 from ._new_records import BATCH_TYPE, encode_batch
+from ._stored_parts import StoredPart, read_stored_parts, read_unfenced_parts
 
 #: All clients share this many ids, because a stream remembers each id for days, and only a limited number.
 PRODUCER_IDS = 2048
@@ -33,8 +33,11 @@ EPOCH_SPREAD = 60 * EPOCHS_PER_SECOND
 #: A request tries this many other ids before it takes one from a client with a higher epoch.
 OTHER_IDS_MAX = 4
 NEW_STAMPS_MAX = 16
-#: The streams for which a process keeps stamps.
+#: The streams for which a process keeps stamps, and numbers of partitions.
 PATHS_MAX = 10_000
+
+#: Calls an attempt until it succeeds, or gives up.
+Repeat = Callable[[Callable[[], "_Appended"]], "_Appended"]
 
 
 @dataclass(frozen=True)
@@ -44,32 +47,18 @@ class Stamp:
     seq: int = 0
 
 
-@dataclass(frozen=True)
-class Position:
-    """Where one record is stored."""
-
-    segment: int
-    seq: int
-    timestamp_ms: int
-
-
 @dataclass
 class KnownPartitions:
-    """How many partitions a queue's source had when the server last said so. A plain stream has one, and an elastic topic ignores it."""
+    """How many partitions a topic had when the server last said so. A plain stream has one, and an elastic topic ignores it."""
 
     count: int
 
 
 @dataclass(frozen=True)
-class Appended:
-    """Where a batch went. `first_seq` is None if the response does not say: after a retry, or if the batch went to several segments."""
-
-    segment: int
-    first_seq: int | None
-    timestamp_ms: int | None
-    #: The position of each record of a batch that went to several segments. The server lists them only for the jobs of a queue.
-    positions: Sequence[Position] | None = None
-    is_topic: bool = False
+class _Appended:
+    parts: list[StoredPart]
+    #: True if the other segments have rejected the stamp, so that only these parts are stored.
+    is_partly_fenced: bool = False
 
 
 class _Stamps:
@@ -106,104 +95,104 @@ class Appender:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self._stamps = PerProcess(_Stamps)
+        self._partitions: dict[str, KnownPartitions] = {}
+
+    def partitions_of(self, path: str) -> KnownPartitions:
+        """Starts with one partition, which the server corrects at the first append. All handles of a stream share the result."""
+        if len(self._partitions) > PATHS_MAX:
+            self._partitions.clear()
+        return self._partitions.setdefault(path, KnownPartitions(1))
 
     def append(
         self,
         path: str,
         records: Sequence[bytes],
+        partitions: KnownPartitions,
         *,
         headers: Mapping[str, str] | None = None,
         may_duplicate: bool = False,
-        partitions: KnownPartitions | None = None,
-        repeat: Callable[[Callable[[], Appended]], Appended] | None = None,
-    ) -> Appended:
-        """Returns once the append is durable.
+        repeat: Repeat | None = None,
+    ) -> list[StoredPart]:
+        """Returns once the append is durable. `path` must have a query. `repeat` can replace the retries of the transport.
 
         If a response is lost, and the stamp is rejected in the retry, it is unknown whether the records are stored. With `may_duplicate`
         they are then sent under a new stamp, and otherwise the call fails.
-
-        With `partitions`, every attempt goes to the same partitions. `path` must then have a query. Otherwise, `repeat` can replace
-        the retries of the transport.
         """
-        repeat = repeat or self._transport.repeat
         stamps = self._stamps.get()
         stamp = stamps.take(path)
-        body = encode_batch(records)
+        parts: list[StoredPart] = []
+        missing: Sequence[int] = range(len(records))
         new_stamp_count = 0
         may_be_stored = False
         while True:
+            batch = _Batch(self._transport, path, [records[index] for index in missing], headers or {}, stamp, partitions)
             try:
-                if partitions is None:
-                    appended = repeat(functools.partial(self._attempt, stamp, path, body, headers or {}))
-                else:
-                    appended = self._append_over(partitions, stamp, path, body, headers or {})
-                break
+                appended = (repeat or self._transport.repeat)(batch.attempt)
             except PicoError as error:
                 may_be_stored = may_be_stored or error.outcome_unknown
                 if (may_be_stored and not may_duplicate) or not _is_stamp_rejected(error) or new_stamp_count == NEW_STAMPS_MAX:
-                    error.outcome_unknown = may_be_stored
+                    error.outcome_unknown = may_be_stored or bool(parts)
                     raise
                 new_stamp_count += 1
                 # Another id is better, because the holder of this one may have a batch to retry.
                 stamp = (_take_over(stamp, error) if new_stamp_count > OTHER_IDS_MAX else None) or stamps.create()
-        stamps.put(path, replace(stamp, seq=stamp.seq + 1))
-        return appended
+                continue
+            parts += [replace(part, indexes=[missing[index] for index in part.indexes]) for part in appended.parts]
+            if not appended.is_partly_fenced:
+                stamps.put(path, replace(stamp, seq=stamp.seq + 1))
+                return parts
+            # The records of one key are in one part, so they stay in order.
+            missing = sorted(set(missing).difference(*(part.indexes for part in parts)))
+            stamp = stamps.create()
 
-    def _append_over(self, partitions: KnownPartitions, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
-        """States the number of partitions, because one that is added after the first attempt would store a retry's records again.
 
-        A retry also states its age. If the number is outdated, the server uses it only if an earlier attempt may have done so. Otherwise it
-        stores nothing, and reports the number to repeat the request with.
-        """
-        count = partitions.count
-        # When the first attempt with an unknown outcome began.
-        uncertain_since: float | None = None
+class _Batch:
+    """The attempts to store some records under one stamp.
 
-        def attempt() -> Appended:
-            nonlocal count, uncertain_since
-            while True:
-                started = time.monotonic()
-                age = "" if uncertain_since is None else f"&retryAgeMs={round((started - uncertain_since) * 1000)}"
-                try:
-                    return self._attempt(stamp, f"{path}&expectedPartitions={count}{age}", body, headers)
-                except PicoError as error:
-                    if error.outcome_unknown and uncertain_since is None:
-                        uncertain_since = started
-                    reported = error.response_headers.get("pico-partitions", "")
-                    if error.code != "match_failed" or not reported.isdecimal() or int(reported) == count:
-                        raise
-                    count = int(reported)
-                    partitions.count = count
+    Each states the number of partitions, because one that is added after the first attempt would store a retry's records again. A retry
+    also states its age. If the number is outdated, the server uses it only if an earlier attempt may have done so. Otherwise it stores
+    nothing, and reports the number to repeat the request with.
+    """
 
-        return self._transport.repeat(attempt)
-
-    def _attempt(self, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
+    def __init__(
+        self,
+        transport: Transport,
+        path: str,
+        records: Sequence[bytes],
+        headers: Mapping[str, str],
+        stamp: Stamp,
+        partitions: KnownPartitions,
+    ) -> None:
         stamp_headers = {"pico-producer-id": stamp.id, "pico-producer-epoch": str(stamp.epoch), "pico-producer-seq": str(stamp.seq)}
-        request = Request("POST", path, body, {**headers, **stamp_headers, "content-type": BATCH_TYPE})
-        return _read_appended(self._transport.attempt(request))
+        self._transport = transport
+        self._path = path
+        self._body = encode_batch(records)
+        self._record_count = len(records)
+        self._headers = {**headers, **stamp_headers, "content-type": BATCH_TYPE}
+        self._partitions = partitions
+        #: Other batches may change `partitions` between the attempts of this one.
+        self._partition_count = partitions.count
+        #: When the first attempt with an unknown outcome began.
+        self._uncertain_since: float | None = None
 
-
-def _read_appended(response: Response) -> Appended:
-    is_topic = "pico-topic-version" in response.headers
-    has_several_parts = len(response.body) > 0 and is_topic
-    if has_several_parts:
-        return Appended(0, None, None, _read_positions(response), is_topic=True)
-    if "pico-next-seq" not in response.headers:
-        raise response.malformed("is not that of an append")
-    segment = response.number("pico-segment") or response.number("pico-partition") or 0
-    return Appended(segment, response.number("pico-start-seq"), response.number("pico-timestamp"), is_topic=is_topic)
-
-
-def _read_positions(response: Response) -> list[Position] | None:
-    parts = response.json()
-    if not isinstance(parts, list) or not all(isinstance(part, dict) and "indexes" in part for part in parts):
-        return None
-    by_index = {
-        index: Position(part["segment"], seq, part["timestamp"])
-        for part in parts
-        for seq, index in enumerate(part["indexes"], part["start_seq"])
-    }
-    return [by_index[index] for index in sorted(by_index)]
+    def attempt(self) -> _Appended:
+        while True:
+            started = time.monotonic()
+            age = "" if self._uncertain_since is None else f"&retryAgeMs={round((started - self._uncertain_since) * 1000)}"
+            request = Request("POST", f"{self._path}&expectedPartitions={self._partition_count}{age}", self._body, self._headers)
+            try:
+                return _Appended(read_stored_parts(self._transport.attempt(request), self._record_count))
+            except PicoError as error:
+                # An earlier attempt may have reached the other segments before they fenced the stamp.
+                if self._uncertain_since is None and (parts := read_unfenced_parts(error)):
+                    return _Appended(parts, is_partly_fenced=True)
+                if error.outcome_unknown and self._uncertain_since is None:
+                    self._uncertain_since = started
+                reported = error.response_headers.get("pico-partitions", "")
+                if error.code != "match_failed" or not reported.isdecimal() or int(reported) == self._partition_count:
+                    raise
+                self._partition_count = int(reported)
+                self._partitions.count = self._partition_count
 
 
 def _is_stamp_rejected(error: PicoError) -> bool:

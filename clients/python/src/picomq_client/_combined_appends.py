@@ -1,4 +1,4 @@
-"""Combines the waiting appends of one stream into one batch, which is stored whole or not at all.
+"""Combines the waiting appends of one stream or topic into one batch. Each partition stores its records whole or not at all.
 
 The batch has one stamp, so its records never change between attempts. It is sent by a thread of its own, for as long as a caller waits.
 """
@@ -17,13 +17,14 @@ from ._concurrency.threads import start_in_thread
 from ._errors import PicoError
 from ._http.retries import RetryRule
 from ._new_records import BATCH_RECORDS_MAX
+from ._stored_parts import StoredPart, positions_of
 
 COMBINED_BYTES_MAX = 256 * 1024
 #: Any other lasting rejection of a batch may be due to its size, or to one of its appends.
 WHOLE_STREAM_CODES = ("closed", "not_found", "transport")
 
-#: Stores records under one stamp, and returns the sequence number of the first.
-SendBatch = Callable[[Sequence[bytes], RetryRule], int | None]
+#: Stores records under one stamp.
+SendBatch = Callable[[Sequence[bytes], RetryRule], Sequence[StoredPart]]
 
 
 @dataclass(eq=False)
@@ -85,9 +86,10 @@ class CombinedBatch:
             self._scope.cancel()
 
     def _run(self, send: SendBatch) -> None:
+        records = [record for part in self._parts for record in part.records]
         try:
             with entered(self._scope):
-                seq = send([record for part in self._parts for record in part.records], self._should_retry)
+                positions = positions_of(send(records, self._should_retry), len(records))
         except PicoError as error:
             if error.outcome_unknown or error.is_temporary or error.code in WHOLE_STREAM_CODES:
                 for part in self._open_parts():
@@ -96,10 +98,12 @@ class CombinedBatch:
             for part in self._open_parts():
                 part.error = error
         else:
+            index = 0
             for part in self._parts:
+                position = positions[index]
                 part.is_stored = True
-                part.first_seq = seq
-                seq = None if seq is None else seq + len(part.records)
+                part.first_seq = None if position is None else position.seq
+                index += len(part.records)
         self._end()
 
     def _should_retry(self, error: PicoError, _elapsed: float, next_pause: float) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 from ._durations import DELAY_MAX, Seconds, clamped_seconds
 
@@ -27,6 +28,7 @@ class PicoError(Exception):
         is_write: bool = False,
         is_temporary: bool = False,
         response_headers: Mapping[str, str] | None = None,
+        response_document: Mapping[str, Any] | None = None,
     ) -> None:
         super().__init__(message)
         self.code = code
@@ -39,6 +41,8 @@ class PicoError(Exception):
         self.is_temporary = is_temporary
         #: The headers of the response, with their names in lower case.
         self.response_headers = dict(response_headers or {})
+        #: The JSON object in the response, if it has one.
+        self.response_document = dict(response_document or {})
 
     def __str__(self) -> str:
         message = super().__str__()

@@ -3,7 +3,9 @@
 While a stream moves, the nodes hold its requests without a sign, and then serve them in any order. So an append keeps its place only if it
 leaves after the earlier ones have ended.
 
-- An awaitable call waits for those in flight, unless they began in the same iteration of the event loop. A close always waits.
+- An awaitable call waits for those in flight, and so does a close.
+- The calls of one iteration of an event loop are a *burst*, and share requests. If a burst finds the handle idle, and its first call can
+  share no request, all its calls are sent at once.
 - Blocking calls of different threads have no order, and wait only behind a backlog or after a rejection.
 - The oldest waiting call is next. It takes along the awaitable calls behind it that can be combined with it into one batch.
 - Calls that cannot be combined cost a round trip each. If they are too many for that, they are sent together, and have no order.
@@ -22,17 +24,17 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, TypeVar
 
-from ._appends import Appended
+from ._appends import Repeat
 from ._combined_appends import CombinedBatch, Part, count_fitting
 from ._concurrency.scope import Scope, current_scope
 from ._concurrency.variables import reset_variable, set_variable
 from ._errors import PicoError
 from ._http.retries import RetryRule, retrying_for
 from ._http.transport import Transport
+from ._new_records import BATCH_RECORDS_MAX
+from ._stored_parts import StoredPart, first_seq_of
 
 T = TypeVar("T")
-
-Repeat = Callable[[Callable[[], Appended]], Appended]
 
 #: A node holds a request for up to 10 s. One that is silent for longer is probably frozen, and the next call may reach another.
 SILENCE_SECONDS_MAX = 15.0
@@ -45,6 +47,14 @@ CHECK_SECONDS = 0.25
 CHECK_TURNS = 16
 #: If a program appends faster than one at a time allows, its calls overlap for at least this long, and until none is in flight.
 OVERLAP_SECONDS = 60.0
+#: How long a call waits for the rest of its burst. Only a blocked event loop, or a slow generator of values, takes that long.
+BURST_SECONDS_MAX = 1.0
+
+
+@dataclass(eq=False)
+class _Burst:
+    #: Set once no more calls can join.
+    ended: threading.Event = field(default_factory=threading.Event)
 
 
 @dataclass(eq=False)
@@ -53,7 +63,7 @@ class _Call:
     number: int
     is_close: bool
     #: Shared by the calls of one iteration of an event loop. None for a blocking call.
-    burst: object | None
+    burst: _Burst | None
     started_at: float
     #: False once the call is known to need a request of its own.
     may_combine: bool
@@ -62,6 +72,8 @@ class _Call:
     batch: CombinedBatch | None = None
     is_retry: bool = False
     has_ended: bool = False
+    #: Set once it is known whether the call has a `part`.
+    prepared: threading.Event = field(default_factory=threading.Event)
     turn: threading.Event = field(default_factory=threading.Event)
 
 
@@ -79,17 +91,17 @@ _current_call: contextvars.ContextVar[_Call] = contextvars.ContextVar("picomq_ap
 class WaitingAppends:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
-        #: What the last response has shown. In a topic, a combined batch could span partitions, and give its appends no positions.
-        self.is_plain_stream = False
         # A signal handler may append in the middle of its thread's own append.
         self._lock = threading.RLock()
         self._numbers = itertools.count()
         #: The calls that are in flight, or pause before a retry.
         self._active: set[_Call] = set()
         self._waiting: set[_Call] = set()
-        self._burst: object | None = None
-        #: The burst that found the handle idle.
-        self._first_burst: object | None = None
+        self._burst: _Burst | None = None
+        #: The call that found the handle idle.
+        self._first_call: _Call | None = None
+        #: Its burst, once that call has been sent alone.
+        self._overlapping_burst: _Burst | None = None
         #: `strict` follows a rejection or a close, and makes every call wait.
         self._mode: Literal["normal", "strict", "overlapping"] = "normal"
         self._overlap_until = -math.inf
@@ -105,6 +117,9 @@ class WaitingAppends:
         if outer is not None and outer.owner is self:
             yield
             return
+        if loop is None:
+            # This call may block the event loop, which then cannot end its burst.
+            self._end_burst(self._burst)
         burst = None if loop is None else self._join_burst(loop)
         # A token function may give each caller a token of its own.
         may_combine = loop is not None and not is_close and not self._transport.has_token_function
@@ -123,25 +138,27 @@ class WaitingAppends:
         """Gives up the place of the enclosing `call` before its block ends."""
         self._leave(_current_call.get())
 
-    def append(self, records: Sequence[bytes], store: Callable[[Sequence[bytes], Repeat], int | None]) -> int | None:
+    def append(self, records: Sequence[bytes], store: Callable[[Sequence[bytes], Repeat], list[StoredPart]]) -> int | None:
         """Stores all records of the enclosing `call` in its turn, alone or with others, and returns the first one's sequence number."""
         call = _current_call.get()
         if not call.may_combine:
-            return store(records, self.repeat)
+            return first_seq_of(store(records, self.repeat))
 
-        def send_batch(combined: Sequence[bytes], rule: RetryRule) -> int | None:
+        def send_batch(combined: Sequence[bytes], rule: RetryRule) -> list[StoredPart]:
             return store(combined, lambda attempt: self._transport.repeat(lambda: self._attempt(attempt), rule))
 
         part = Part(records, time.monotonic() + self._transport.retry_for)
         call.part = part
+        call.prepared.set()
         self._wait_for_turn(call, part.deadline)
+        self._wait_for_burst(call)
         if (batch := self._combine_with_backlog(call)) is not None:
             batch.start(send_batch)
         if call.batch is not None:
             if part.wait():
                 return part.first_seq
             self._requeue(call)
-        return store(records, lambda attempt: self._repeat_until(part.deadline, attempt))
+        return first_seq_of(store(records, lambda attempt: self._repeat_until(part.deadline, attempt)))
 
     def repeat(self, attempt: Callable[[], T]) -> T:
         """Like `Transport.repeat`, with each attempt in its turn. It must run within `call`."""
@@ -151,6 +168,8 @@ class WaitingAppends:
         call = _current_call.get()
         # Records that have been sent under their own stamp could be stored again under that of a batch.
         call.may_combine = False
+        call.prepared.set()
+        self._overlap_with_burst(call)
         was_rejected = False
 
         def attempt_in_turn() -> T:
@@ -181,6 +200,32 @@ class WaitingAppends:
                     self._last_check = None
             raise
 
+    def _wait_for_burst(self, first: _Call) -> None:
+        """Waits until the calls that began with `first` have encoded their records. Each does that on a thread of its own."""
+        if first.burst is None or first.batch is not None:
+            return
+        deadline = time.monotonic() + BURST_SECONDS_MAX
+        first.burst.ended.wait(BURST_SECONDS_MAX)
+        with self._lock:
+            others = self._waiting_in(first.burst) if self._active == {first} else []
+        for call in others[:BATCH_RECORDS_MAX]:
+            if not call.prepared.wait(max(0.0, deadline - time.monotonic())) or call.part is None:
+                break
+        (current_scope() or Scope()).raise_if_cancelled()
+
+    def _overlap_with_burst(self, call: _Call) -> None:
+        """Sends the rest of the first call's burst at once, because calls that cannot be combined would each cost a round trip."""
+        with self._lock:
+            if call is not self._first_call or call.burst is None or call.batch is not None or self._mode == "strict":
+                return
+            self._overlapping_burst = call.burst
+            for other in self._waiting_in(call.burst):
+                self._activate(other)
+
+    def _waiting_in(self, burst: _Burst) -> list[_Call]:
+        """Returns the appends of this burst that are at the front of the backlog."""
+        return list(itertools.takewhile(lambda call: call.burst is burst and not call.is_close, self._backlog()))
+
     def _combine_with_backlog(self, first: _Call) -> CombinedBatch | None:
         """Gives the turn of `first` to the next calls too, if they can share its request, and returns their new batch."""
         with self._lock:
@@ -199,23 +244,24 @@ class WaitingAppends:
 
     def _count_in_request(self, calls: Sequence[_Call]) -> int:
         """Returns how many of the first calls one request can take."""
-        if not self.is_plain_stream:
-            return 1
         return max(1, count_fitting(call.part for call in itertools.takewhile(lambda call: call.may_combine, calls)))
 
-    def _join_burst(self, loop: asyncio.AbstractEventLoop) -> object:
-        burst = self._burst or object()
+    def _join_burst(self, loop: asyncio.AbstractEventLoop) -> _Burst:
+        burst = self._burst or _Burst()
         self._burst = burst
-        loop.call_soon(self._end_burst)
+        loop.call_soon(self._end_burst, burst)
         return burst
 
-    def _end_burst(self) -> None:
-        self._burst = None
+    def _end_burst(self, burst: _Burst | None) -> None:
+        if burst is self._burst:
+            self._burst = None
+        if burst is not None:
+            burst.ended.set()
 
     def _enter(self, call: _Call) -> None:
         with self._lock:
             if not self._active and not self._waiting:
-                self._first_burst = call.burst
+                self._first_call = call
                 self._last_check = None
                 self._mode = "overlapping" if time.monotonic() < self._overlap_until else "normal"
                 self._activate(call)
@@ -227,7 +273,7 @@ class WaitingAppends:
     def _may_overlap(self, call: _Call) -> bool:
         if self._waiting or call.is_close or self._mode == "strict":
             return False
-        return call.burst is None or call.burst is self._first_burst or self._mode == "overlapping"
+        return call.burst is None or call.burst is self._overlapping_burst or self._mode == "overlapping"
 
     def _activate(self, call: _Call) -> None:
         self._waiting.discard(call)
@@ -250,6 +296,9 @@ class WaitingAppends:
     def _leave(self, call: _Call) -> None:
         with self._lock:
             call.has_ended = True
+            call.prepared.set()
+            if call is self._first_call:
+                self._first_call = None
             if call.batch is not None and call.part is not None:
                 call.batch.abandon(call.part)
             self._waiting.discard(call)
@@ -289,7 +338,8 @@ class WaitingAppends:
         appends = list(itertools.takewhile(lambda call: not call.is_close, backlog))
         count = self._count_in_request(appends)
         left_count = len(appends) - count
-        if left_count <= 0:
+        # The calls of one burst are equally old, so their waits grow however quickly they are stored.
+        if left_count <= 0 or (count > 1 and appends[0].burst is appends[-1].burst):
             self._last_check = None
         elif not self._check_progress(appends[0]) or left_count > count * BACKLOG_TURNS_MAX:
             self._mode = "overlapping"

@@ -2,7 +2,7 @@
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { StoredPart } from "../../../services/topics/topic-service.ts";
 
-/** `JSON.stringify` omits the undefined range of a partition, and the indexes unless the producer is a queue's sender. */
+/** `JSON.stringify` omits the undefined range of a partition, and the indexes if the request has not asked for them. */
 export function describeParts(parts: readonly StoredPart[], { scaling }: TopicEntry): object[] {
   return parts.map(({ segmentId, lo, hi, result, indexes }) => ({
     segment: segmentId,
@@ -24,5 +24,6 @@ export function describePartsByField(parts: readonly StoredPart[], { scaling }: 
     timestamp: parts.map(({ result }) => result.timestampMs),
     lo: scaling === null ? undefined : parts.map(({ lo }) => lo),
     hi: scaling === null ? undefined : parts.map(({ hi }) => hi),
+    indexes: parts[0]?.indexes && parts.map(({ indexes }) => indexes),
   };
 }

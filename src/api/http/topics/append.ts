@@ -10,7 +10,10 @@ import { NO_STORE } from "../server/response.ts";
 import { checkWriteConditions } from "./lifecycle.ts";
 
 export interface TopicWrite
-  extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads" | "expectedPartitions" | "retryAgeMs"> {
+  extends Pick<
+    TopicAppendRequest,
+    "records" | "producer" | "mimeType" | "isGapless" | "payloads" | "expectedPartitions" | "retryAgeMs" | "listsIndexes"
+  > {
   /** Closes the topic after the records, of which there may then be none. */
   readonly close: boolean;
 }
@@ -29,7 +32,7 @@ export async function writeToTopic(
   write: TopicWrite,
 ): Promise<WrittenParts | Response> {
   const { context, names, listener, routing } = protocol;
-  const { records, producer, mimeType, close, payloads, expectedPartitions, retryAgeMs, isGapless = false } = write;
+  const { records, producer, mimeType, close, payloads, expectedPartitions, retryAgeMs, listsIndexes, isGapless = false } = write;
   const { name } = before;
   checkWriteConditions(exchange.headers);
   const partitionCount = readPartitionCount(exchange.headers, names);
@@ -46,6 +49,7 @@ export async function writeToTopic(
           partitionCount,
           expectedPartitions,
           retryAgeMs,
+          listsIndexes,
           mimeType,
           payloads,
           listener,

@@ -95,7 +95,7 @@ export class TopicAppender {
 
   async #append(request: TopicAppendRequest): Promise<TopicAppendResult> {
     const { clock, metadata, dispatcher, stopping } = this.deps;
-    const { name, records, mimeType, listener, isGapless = false } = request;
+    const { name, records, mimeType, listener, isGapless = false, listsIndexes = false } = request;
     const hashes = this.#hashesOf(request);
     let topic = requireTopic(metadata.view, name);
     // Checked here too, so that no partition takes a part of a request that another one rejects.
@@ -128,7 +128,7 @@ export class TopicAppender {
       for (const [at, { entry, indexes }] of assignments.entries()) {
         const result = results[at];
         const { segmentId, lo, hi } = entry.segment;
-        if (result?.kind === "done") stored.push({ segmentId, lo, hi, result: result.value });
+        if (result?.kind === "done") stored.push({ segmentId, lo, hi, result: result.value, ...(listsIndexes && { indexes }) });
         else if (result?.kind === "failed" && result.error.code !== "unavailable") errors.push(result.error);
         else {
           if (result?.kind === "failed") outage ??= result.error;

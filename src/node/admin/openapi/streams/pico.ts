@@ -19,6 +19,7 @@ import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../domain/limits.ts
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
 import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } from "../../../../wire/jobs.ts";
 import { PicoRecord } from "../../../../wire/schemas/records.ts";
+import { INDEXES_PARAMETER } from "../../../../wire/topic-headers.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
 import { PicoBatch, PicoList } from "./pico-bodies.ts";
 import {
@@ -198,6 +199,13 @@ const RETRY_AGE: ParameterSpec = {
   schema: t.Integer({ minimum: 0 }),
 };
 
+const INDEXES: ParameterSpec = {
+  name: INDEXES_PARAMETER,
+  in: "query",
+  description: "If the records go to several segments of a topic, each part in the response lists the `indexes` of its records.",
+  schema: t.Boolean(),
+};
+
 function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
@@ -219,6 +227,7 @@ function appendSpec(): StreamOperation["spec"] {
       ...TOPIC.appendParameters,
       EXPECTED_PARTITIONS,
       RETRY_AGE,
+      INDEXES,
     ],
     body: RECORDS_BODY,
     responses: {
