@@ -23,7 +23,8 @@ function resolveOrNull(specifier) {
   }
 }
 
-function findBun() {
+/** Returns undefined if the required version is not installed. */
+export function findBun() {
   if (process.versions.bun === BUN_VERSION) return process.execPath;
   const isWindows = process.platform === "win32";
   const platform = `${isWindows ? "windows" : process.platform}-${process.arch === "arm64" ? "aarch64" : process.arch}`;

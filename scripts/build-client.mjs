@@ -4,16 +4,21 @@
  *
  *   node scripts/build-client.mjs [DIRECTORY]     the default is dist
  *
- * DIRECTORY/client gets the ES modules, and DIRECTORY/commonjs the CommonJS modules. The type declarations are with the latter, because
- * an ES module may import CommonJS but not the reverse. The test suite checks the types; this script only writes the output.
+ * - DIRECTORY/client gets the ES modules, for bundlers, which can drop the modules that a program does not use.
+ * - DIRECTORY/commonjs gets a bundle of the same code, for Node, which takes about a millisecond to load each module. Node imports that
+ *   bundle too, through each entry's `node.mjs`. So the package needs no third copy, and a program has one class of each name.
+ *
+ * The type declarations are with the latter, because an ES module may import CommonJS but not the reverse. The test suite checks the
+ * types; this script only writes the output.
  *
  * It does nothing if the output is up to date, because an install from git runs it twice.
  */
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join, relative, resolve, sep } from "node:path";
+import { dirname, join, posix, relative, resolve, sep } from "node:path";
 import { PACKAGE_ROOT } from "../bin/bun-process.mjs";
+import { findBun } from "../bin/find-pico.mjs";
 import { dropUnused } from "./drop-unused.mjs";
 
 const ENTRIES = ["client", "testing"];
@@ -30,15 +35,12 @@ const STAMP = join(OUTPUT, "client.sha256");
  */
 const PRIVATE_MEMBER = /^ +(#private|private (static )?(readonly )?\w+\??);\r?\n/gm;
 
-/**
- * The compiler begins each CommonJS module by setting its exports to undefined, which only an import cycle could notice. The entries keep
- * that line, because it leaves their exports configurable for test runners that replace them.
- */
-const EXPORT_PLACEHOLDERS = /^(exports\.\w+ = )+void 0;\r?\n/gm;
+/** `src/client/core/errors/stack-frames.ts` recognizes the client's frames by this name. */
+const BUNDLE = "client/picomq-bundle.js";
 
 async function loadCompiler() {
-  if (!existsSync(join(PACKAGE_ROOT, "node_modules", "typescript"))) {
-    // The compiler comes with the server's packages, because Elysia has it as a peer dependency.
+  if (!existsSync(join(PACKAGE_ROOT, "node_modules", "typescript")) || findBun() === undefined) {
+    // The compiler comes with the server's packages, because Elysia has it as a peer dependency. Bun is the bundler.
     const bootstrap = [join(PACKAGE_ROOT, "scripts", "bootstrap.mjs"), "--server-only"];
     // Output goes to stderr, because `npm pack` prints its result on stdout.
     const { status } = spawnSync(process.execPath, bootstrap, { stdio: ["ignore", 2, 2] });
@@ -47,7 +49,7 @@ async function loadCompiler() {
   return (await import("typescript")).default;
 }
 
-/** package.json counts because it pins the compiler's version. */
+/** package.json counts because it pins the versions of the compiler and of Bun. */
 function hashInputs() {
   const sources = readdirSync(SOURCES, { recursive: true }).filter((name) => /\.(ts|json)$/.test(name));
   const scripts = ["scripts/build-client.mjs", "scripts/drop-unused.mjs"];
@@ -81,9 +83,8 @@ function selectUsed(files, extension) {
   return dropUnused(ts, files, entries);
 }
 
-/** Editors show the comments of the declarations, so the code needs none. */
-function convert(code, module) {
-  const compilerOptions = { module, target: ts.ScriptTarget.ES2022, removeComments: true };
+function convert(code, options) {
+  const compilerOptions = { target: ts.ScriptTarget.ES2022, ...options };
   return indentWithTabs(ts.transpileModule(code, { compilerOptions }).outputText);
 }
 
@@ -105,17 +106,67 @@ function write(path, text) {
   writeFileSync(path, text);
 }
 
+/** `picomq-client` leaves out the modules of `testing`, and a program must see only the public exports of the bundle. */
+function isBundled(path) {
+  return path !== "client/index.js" && !path.startsWith("testing/");
+}
+
+/** The compiler's CommonJS lets test runners replace an export, which a bundler's does not. */
+function writeCommonJs(path, code, options) {
+  const withoutImportMeta = code.replaceAll("import.meta.url", 'require("node:url").pathToFileURL(__filename).href');
+  write(join(COMMONJS, path), convert(withoutImportMeta, { module: ts.ModuleKind.CommonJS, ...options }));
+}
+
+/** Writes a module that stays outside the bundle. Returns a statement for each name that the bundle must export for it. */
+function writeUnbundled(path, code) {
+  const directory = posix.dirname(path);
+  const bundleExports = [];
+  let redirected = code;
+  for (const { moduleSpecifier, importClause, exportClause } of ts.createSourceFile(path, code, ts.ScriptTarget.ES2022).statements) {
+    if (!moduleSpecifier?.text.startsWith(".")) continue;
+    const target = posix.join(directory, moduleSpecifier.text);
+    if (!isBundled(target)) continue;
+    for (const { propertyName, name } of (exportClause ?? importClause.namedBindings).elements) {
+      bundleExports.push(`export { ${(propertyName ?? name).text} } from "./${target}";`);
+    }
+    redirected = redirected.replace(`"${moduleSpecifier.text}"`, `"./${posix.relative(directory, BUNDLE)}"`);
+  }
+  writeCommonJs(path, redirected, { removeComments: true });
+  return bundleExports;
+}
+
+/** Bundles the ES modules that have been written. Nothing is minified, and a comment says where each module begins. */
+function writeBundle(bundleExports) {
+  const input = "bundle-input.js";
+  write(join(ES_MODULES, input), [...new Set(bundleExports)].join("\n"));
+  const options = { cwd: ES_MODULES, encoding: "utf8", maxBuffer: Number.POSITIVE_INFINITY };
+  writeCommonJs(BUNDLE, execFileSync(findBun(), ["build", input, "--target=node"], options));
+  rmSync(join(ES_MODULES, input));
+}
+
+/** Node scans a CommonJS module for its exports before it imports it. The small `holder.js` keeps it from scanning the bundle. */
+function writeNodeEntry(entry, code) {
+  const { statements } = ts.createSourceFile("index.js", code, ts.ScriptTarget.ES2022);
+  const names = statements.flatMap((statement) => {
+    if (ts.isExportDeclaration(statement)) return statement.exportClause.elements.map(({ name }) => name.text);
+    return statement.modifiers?.some(({ kind }) => kind === ts.SyntaxKind.ExportKeyword) ? [statement.name.text] : [];
+  });
+  write(join(COMMONJS, entry, "holder.js"), 'exports.entry = require("./index.js");\n');
+  write(join(COMMONJS, entry, "node.mjs"), `import { entry } from "./holder.js";\nexport const { ${names.join(", ")} } = entry;\n`);
+}
+
 const files = compile();
 // Otherwise the output of sources that no longer exist would be packed.
 for (const path of [STAMP, ES_MODULES, COMMONJS]) rmSync(path, { recursive: true, force: true });
 
+const bundleExports = [];
 for (const [path, code] of selectUsed(files, ".js")) {
-  write(join(ES_MODULES, path), convert(code, ts.ModuleKind.ES2022));
-  const withoutImportMeta = code.replaceAll("import.meta.url", 'require("node:url").pathToFileURL(__filename).href');
-  const commonJs = convert(withoutImportMeta, ts.ModuleKind.CommonJS);
-  const isEntry = ENTRIES.some((entry) => path === `${entry}/index.js`);
-  write(join(COMMONJS, path), isEntry ? commonJs : commonJs.replaceAll(EXPORT_PLACEHOLDERS, ""));
+  // Editors show the comments of the declarations, so the code needs none.
+  write(join(ES_MODULES, path), convert(code, { module: ts.ModuleKind.ES2022, removeComments: true }));
+  if (!isBundled(path)) bundleExports.push(...writeUnbundled(path, code));
 }
+writeBundle(bundleExports);
+for (const entry of ENTRIES) writeNodeEntry(entry, files.get(`${entry}/index.js`));
 for (const [path, types] of selectUsed(files, ".d.ts")) write(join(COMMONJS, path), indentWithTabs(types.replaceAll(PRIVATE_MEMBER, "")));
 for (const entry of ENTRIES) write(join(ES_MODULES, entry, "index.d.ts"), `export * from "../../commonjs/${entry}/index.js";\n`);
 write(join(COMMONJS, "package.json"), '{ "type": "commonjs", "sideEffects": false }\n');

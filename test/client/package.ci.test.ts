@@ -26,6 +26,27 @@ export async function use(signal: AbortSignal): Promise<number> {
 console.log(typeof use, isStreamError(new StreamError("closed", "x"), "closed"), stream.name);
 `;
 
+/** Prints what a program in Node notices of the bundle. `fetch` refuses to use port 1. */
+const NODE_PROGRAM = `
+import { createRequire } from "node:module";
+import * as imported from "picomq/client";
+import { fastForward } from "picomq/testing";
+
+const require = createRequire(import.meta.url);
+const required = require("picomq/client");
+const names = Object.keys(required);
+const renamed = names.filter((name) => required[name].name !== name);
+const copies = names.filter((name) => imported[name] !== required[name]);
+const fileCount = Object.keys(require.cache).filter((path) => !path.includes("testing")).length;
+const testingError = await fastForward(null, { unknown: 1 }).catch((error) => error);
+function askForTail() {
+  return imported.openStream("/a", { url: "http://127.0.0.1:1", retry: { attemptsMax: 1 } }).head();
+}
+const { stack } = await askForTail().catch((error) => error);
+const firstFrame = /at (\\w+)/.exec(stack.slice(stack.indexOf("\\n    at ")))[1];
+console.log(JSON.stringify({ renamed, copies, fileCount, sharesErrors: testingError.constructor === imported.StreamError, firstFrame }));
+`;
+
 async function run(command: readonly string[], cwd: string): Promise<{ exitCode: number; output: string }> {
   const child = Bun.spawn([...command], { cwd, stdio: ["ignore", "pipe", "pipe"] });
   const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
@@ -53,17 +74,24 @@ test(
     expect(await run([...tsc, "-p", "."], folder.path)).toEqual({ exitCode: 0, output: "" });
     expect(await run(["node", "consumer.js"], folder.path)).toEqual({ exitCode: 0, output: "function true /a\n" });
 
-    writeFileSync(join(folder.path, "small.js"), 'import { isStreamError } from "picomq/client"; console.log(isStreamError(1));');
-    const built = await Bun.build({
-      entrypoints: [join(folder.path, "small.js")],
-      target: "browser",
-      minify: true,
-      conditions: ["browser"],
-    });
-    const text = (await built.outputs[0]?.text()) ?? "";
+    writeFileSync(join(folder.path, "program.js"), NODE_PROGRAM);
+    const noticed = { renamed: [], copies: [], fileCount: 3, sharesErrors: true, firstFrame: "askForTail" };
+    expect(await run(["node", "program.js"], folder.path)).toEqual({ exitCode: 0, output: `${JSON.stringify(noticed)}\n` });
+
+    const bundlePage = async (source: string): Promise<string> => {
+      const page = join(folder.path, "page.js");
+      writeFileSync(page, source);
+      const built = await Bun.build({ entrypoints: [page], target: "browser", minify: true, conditions: ["browser"] });
+      return (await built.outputs[0]?.text()) ?? "";
+    };
+    const text = await bundlePage('import { isStreamError } from "picomq/client"; console.log(isStreamError(1));');
     expect(text).toContain("StreamError");
     expect(text).not.toContain("pico-next-seq");
     expect(text.length).toBeLessThan(3000);
+
+    const reader = await bundlePage('import { openStream } from "picomq/client"; openStream("/a", { url: location.origin }).records();');
+    expect(reader).toContain("pico-next-seq");
+    expect(reader.length).toBeLessThan(150_000);
   },
   BUILD_MS_MAX,
 );

@@ -98,7 +98,7 @@ describe("package linters", () => {
   });
 });
 
-test("an error of any of the four builds is an instance of its class in the others", async () => {
+test("a package has one class for import and require, and its errors are instances of the other's", async () => {
   const source = `
     import { createRequire } from "node:module";
     const names = ["picomq/client", "picomq-client"];
@@ -106,7 +106,7 @@ test("an error of any of the four builds is an instance of its class in the othe
     const classes = builds.map((build) => build.PermanentError);
     console.log(new Set(classes).size, classes.every((thrown) => classes.every((caught) => new thrown() instanceof caught)));`;
   writeFileSync(join(project, "builds.mjs"), source);
-  expect(await machine.mustRun(["node", "builds.mjs"], project)).toBe("4 true\n");
+  expect(await machine.mustRun(["node", "builds.mjs"], project)).toBe("2 true\n");
 });
 
 test("the declarations compile with Node's types alone, without the DOM's and without skipLibCheck", async () => {

@@ -5,8 +5,8 @@ const FRAME = /^\s+at |^[^@]*@.*:\d+$/;
 const RUNTIME_FRAME = /(?:\(|at |async )(?:node:|native[:)]|<anonymous>\)|index \d+\)|unknown\)?$)/;
 /** A frame that has been cut off lacks its position. */
 const FRAME_END = /:\d+\)?$/;
-/** Matches a frame of this file, and captures the directory of the client. */
-const OWN_FRAME = /([^\s(@]+[/\\])core[/\\]errors[/\\]stack-frames\.[jt]s\b/;
+/** Matches a frame of this file, or of the package's bundle for Node, and captures the directory of the client. */
+const OWN_FRAME = /([^\s(@]+[/\\])(?:core[/\\]errors[/\\]stack-frames|picomq-bundle)\.[jt]s\b/;
 
 let clientDirectory: string | null | undefined;
 
@@ -22,7 +22,7 @@ export function framesOf(error: unknown): string[] {
   }
 }
 
-/** Like `framesOf`, without the frames of the client and the runtime. In a bundle, the client's cannot be told apart, and so they stay. */
+/** Like `framesOf`, without the frames of the client and the runtime. In a program's own bundle, the client's stay. */
 export function programFramesOf(error: unknown): string[] {
   return framesOf(error).filter(isProgramFrame);
 }
