@@ -4,8 +4,7 @@
  */
 
 import { session } from "./auth/session.js";
-import { wireSignedIn } from "./auth/signed-in.js";
-import { showToast } from "./dialogs.js";
+import { wireLogOut, wireSignedIn } from "./auth/signed-in.js";
 import { setState, setText } from "./dom.js";
 import { formatAge, formatBytes, formatClock, formatNumberOf } from "./format.js";
 import { POLL_MS } from "./node-feed.js";
@@ -31,7 +30,7 @@ export function wireStatusBar(feed) {
   };
   feed.listen(show, NEVER);
   session.addEventListener("change", show);
-  document.getElementById("log-out").addEventListener("click", logOut);
+  wireLogOut(document.getElementById("log-out"));
   document.getElementById("status-retry").addEventListener("click", () => feed.refresh());
   // Keep the displayed ages current while the node is unreachable.
   setInterval(() => {
@@ -105,12 +104,4 @@ function updateText(link, lastDataAtMs) {
 function retryText(retryAtMs) {
   if (retryAtMs === null) return "";
   return `; retrying in ${Math.max(0, Math.ceil((retryAtMs - Date.now()) / 1000))} s`;
-}
-
-async function logOut() {
-  try {
-    await session.logOut();
-  } catch (error) {
-    showToast(`You are logged out here, but the provider has not revoked your sign-in. ${error.message}`);
-  }
 }

@@ -1,8 +1,12 @@
 // Shows /openapi.json with Swagger UI. All files come from this listener, and "Try it out" calls no other.
 
 import { session } from "../app/auth/session.js";
+import { wireSignIn } from "../app/auth/sign-in.js";
+import { wireLogOut } from "../app/auth/signed-in.js";
 import { wireThemeToggle } from "../app/theme.js";
+import { authorize, followPermissions, loadPermissions, withCurrentToken } from "./access.js";
 import { compareOperations, compareSections, currentLinkOf, showSendingFirst } from "./reading-order.js";
+import { offerTextBodies } from "./text-bodies.js";
 
 const { SwaggerUIBundle } = window;
 const root = document.documentElement;
@@ -11,25 +15,43 @@ wireThemeToggle(document.getElementById("theme-toggle"), showTheme);
 showTheme();
 if (location.hash !== "") history.replaceState(null, "", currentLinkOf(location.hash));
 
-const explorer = SwaggerUIBundle({
-  url: "/openapi.json",
-  dom_id: "#explorer",
-  presets: [SwaggerUIBundle.presets.apis],
-  deepLinking: true,
-  docExpansion: "list",
-  tagsSorter: compareSections,
-  operationsSorter: compareOperations,
-  defaultModelsExpandDepth: 0,
-  tryItOutEnabled: false,
-  // Otherwise the document would be sent to a validator on the internet.
-  validatorUrl: null,
-  // Show the request from `buildRequest`, which has no token.
-  showMutatedRequest: false,
-  plugins: [tryOnlyThisListener, adjustRequests, resolveInExcerpts, showSendingFirst, listEachSectionAlone],
-  onComplete: () => {
-    if (session.token !== null) explorer.preauthorizeApiKey("token", session.token);
-  },
-});
+wireSignIn();
+wireLogOut(document.getElementById("log-out"));
+// A new explorer shows none of the responses that the token has seen.
+session.addEventListener("logout", () => queueMicrotask(showExplorer));
+void showExplorer();
+
+async function showExplorer() {
+  await loadPermissions();
+  const domNode = document.createElement("div");
+  document.getElementById("explorer").replaceChildren(domNode);
+  const explorer = SwaggerUIBundle({
+    url: "/openapi.json",
+    domNode,
+    presets: [SwaggerUIBundle.presets.apis],
+    deepLinking: true,
+    docExpansion: "list",
+    tagsSorter: compareSections,
+    operationsSorter: compareOperations,
+    defaultModelsExpandDepth: 0,
+    tryItOutEnabled: false,
+    // Otherwise the document would be sent to a validator on the internet.
+    validatorUrl: null,
+    // Show the request from `buildRequest`, which has no token.
+    showMutatedRequest: false,
+    requestInterceptor: withCurrentToken,
+    plugins: [
+      tryOnlyThisListener,
+      followPermissions,
+      adjustRequests,
+      resolveInExcerpts,
+      showSendingFirst,
+      offerTextBodies,
+      listEachSectionAlone,
+    ],
+    onComplete: () => authorize(explorer),
+  });
+}
 
 // Paths with their own `servers` belong to other listeners, which the Content-Security-Policy blocks.
 function tryOnlyThisListener() {

@@ -43,15 +43,15 @@ export async function launchChromium(flags: readonly string[] = []): Promise<Bro
   return existsSync(CHROMIUM_PATH) ? chromium.launch({ executablePath: CHROMIUM_PATH, args: [...FLAGS, ...flags] }) : null;
 }
 
-/** Launches Chromium with its back/forward cache, which every user has, but which Playwright turns off. */
-export function launchChromiumWithPageCache(): Promise<Browser> {
-  return chromium.launch({ executablePath: CHROMIUM_PATH, args: FLAGS, ignoreDefaultArgs: ["--disable-back-forward-cache"] });
-}
-
-/** For suites that open many pages. Launches the headless shell if it is installed and no other browser is selected, and else Chromium. */
+/**
+ * For suites that open many pages. Launches the headless shell if it is installed and no other browser is selected, and else Chromium.
+ * Either has its back/forward cache, which every user has, but which Playwright turns off.
+ */
 export async function launchLightChromium(): Promise<Browser | null> {
   const isShellUsable = process.env.PICO_TEST_CHROMIUM === undefined && existsSync(HEADLESS_SHELL_PATH);
-  return isShellUsable ? chromium.launch({ executablePath: HEADLESS_SHELL_PATH, args: FLAGS }) : launchChromium();
+  const executablePath = isShellUsable ? HEADLESS_SHELL_PATH : CHROMIUM_PATH;
+  if (!existsSync(executablePath)) return null;
+  return chromium.launch({ executablePath, args: [...FLAGS, "--enable-bfcache"], ignoreDefaultArgs: ["--disable-back-forward-cache"] });
 }
 
 /** Ends a suite that found no Chromium: fails if `CI` is set, and otherwise skips with the reason. Returns the exit code. */

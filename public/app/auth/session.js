@@ -15,6 +15,8 @@ class Session extends EventTarget {
   isLocked = false;
   /** Why the last token stopped working, or null. */
   rejection = null;
+  /** The provider, if the tab's last page was left during a renewal, so that the next refresh token never arrived. Otherwise null. */
+  interruptedProvider = null;
 
   /** `{ provider, refreshToken, scope, dueAtMs }`, or null. */
   #renewal = null;
@@ -22,12 +24,16 @@ class Session extends EventTarget {
   #renewing = null;
   /** The token that the last renewal has replaced. */
   #replacedToken;
+  /** The renewal whose refresh token has been sent, without a response from the provider. */
+  #unansweredRenewal = null;
 
   constructor() {
     super();
     // A duplicated tab gets a copy of the storage, and a provider ends the sign-in if a refresh token is used twice. So that token
     // is in the storage only during a reload.
-    this.#renewal = JSON.parse(readStored(RENEWAL_KEY));
+    const handed = JSON.parse(readStored(RENEWAL_KEY));
+    if (handed?.refreshToken === null) this.interruptedProvider = handed.provider;
+    else this.#renewal = handed;
     store(RENEWAL_KEY, null);
     addEventListener("pagehide", () => this.#handOver());
     addEventListener("pageshow", reloadIfRestored);
@@ -35,7 +41,9 @@ class Session extends EventTarget {
 
   /** Leaves the session to the tab's next page. The browser may keep this page alive for Back, so it must hold no token. */
   #handOver() {
-    if (this.#renewal !== null) store(RENEWAL_KEY, JSON.stringify(this.#renewal));
+    // A refresh token without a response may be spent. Some browsers fail a request as soon as the user starts to leave.
+    const spent = this.#unansweredRenewal === this.#renewal && { refreshToken: null };
+    if (this.#renewal !== null) store(RENEWAL_KEY, JSON.stringify({ ...this.#renewal, ...spent }));
     this.token = null;
     this.#renewal = null;
     this.isLocked = true;
@@ -83,6 +91,7 @@ class Session extends EventTarget {
   }
 
   async #requestRenewal(used) {
+    this.#unansweredRenewal = used;
     const { token, renewal, error = null } = await refreshTokens(used).catch((error) => ({ error }));
     // The user has logged out or left the page meanwhile.
     if (this.#renewal !== used) return null;
@@ -91,7 +100,8 @@ class Session extends EventTarget {
       this.#replacedToken = this.token;
       this.#keep(token, renewal);
     } else {
-      this.#renewal = { ...used, dueAtMs: Date.now() + RENEWAL_RETRY_MS };
+      if (typeof error.cause?.error === "string") this.#unansweredRenewal = null;
+      used.dueAtMs = Date.now() + RENEWAL_RETRY_MS;
     }
     return error;
   }

@@ -1,4 +1,7 @@
-/** Sends the user to the provider's login page, and back to the page that they had asked for. Only a click starts that. */
+/**
+ * Sends the user to the provider's login page, and back to the page that they had asked for. Only a click starts that, or the loss of
+ * a refresh token in a reload.
+ */
 import { errorMessage, RequestError, sendForJson } from "../requests.js";
 import { checkToken } from "./api.js";
 import { prepareAuthorization, redeemCode } from "./provider.js";
@@ -14,6 +17,8 @@ const MUST_AUTHENTICATE_KEY = "pico-must-authenticate";
 
 /** In local storage from when the user is asked for consent until that brings a refresh token. So a user who declines is asked once. */
 const SKIPS_CONSENT_KEY = "pico-skips-consent";
+
+const EXPLORER_PATH = "/docs";
 
 /** Resolves to the message if the sign-in that led to this page fails. Null if there is none, or the login page has taken it. */
 let outcome = null;
@@ -42,23 +47,26 @@ export async function startSignIn() {
   await goToProvider(provider, hasFlag(MUST_AUTHENTICATE_KEY) ? "login" : null);
 }
 
-async function goToProvider(provider, prompt) {
+async function goToProvider(provider, prompt, { replacesPage = false } = {}) {
   const { url, attempt } = await prepareAuthorization(provider, prompt);
   try {
-    sessionStorage.setItem(ATTEMPT_KEY, JSON.stringify({ ...attempt, hash: location.hash }));
+    sessionStorage.setItem(ATTEMPT_KEY, JSON.stringify({ ...attempt, path: location.pathname, hash: location.hash }));
   } catch (error) {
     throw new Error("Signing in needs the browser's storage. Allow it for this site, or log in with a token.", { cause: error });
   }
-  location.assign(url);
+  if (replacesPage) location.replace(url);
+  else location.assign(url);
 }
 
 /** Call it before the first page is shown. If the URL has a provider's response, removes that and finishes the sign-in. */
 export function wireSignIn() {
   session.addEventListener("logout", () => setFlag(MUST_AUTHENTICATE_KEY, true));
+  // A provider that still knows the user sends them back without a question. Until then, or if that fails, the old token applies.
+  if (session.interruptedProvider !== null) goToProvider(session.interruptedProvider, null, { replacesPage: true }).catch(() => {});
   const parameters = new URLSearchParams(location.search);
   if (!parameters.has("code") && !parameters.has("error")) return;
   const attempt = takeAttempt(parameters.get("state"));
-  history.replaceState(null, "", `${location.pathname}${attempt?.hash ?? ""}`);
+  history.replaceState(null, "", location.pathname + (attempt === null || isFromExplorer(attempt) ? "" : attempt.hash));
   if (attempt !== null) {
     const earlierToken = attempt.prompt === "consent" ? session.token : null;
     session.lock();
@@ -92,7 +100,9 @@ async function finishSignIn(attempt, parameters, earlierToken) {
     else if (needsConsent(attempt)) {
       setFlag(SKIPS_CONSENT_KEY, true);
       await goToProvider(attempt.provider, "consent");
+      return "";
     }
+    if (isFromExplorer(attempt)) location.replace(EXPLORER_PATH + attempt.hash);
     return "";
   } catch (error) {
     if (!(error instanceof RequestError) || ![401, 403].includes(error.status)) return errorMessage(error);
@@ -107,6 +117,10 @@ async function finishSignIn(attempt, parameters, earlierToken) {
  */
 function needsConsent({ provider, prompt }) {
   return prompt !== "consent" && !hasFlag(SKIPS_CONSENT_KEY) && provider.scope.split(" ").includes("offline_access");
+}
+
+function isFromExplorer({ path }) {
+  return path.startsWith(EXPLORER_PATH);
 }
 
 /** Returns null unless this tab has started a sign-in with that state. Each attempt is returned once. */

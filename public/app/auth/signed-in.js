@@ -1,12 +1,13 @@
-/** The button in the top bar that says who is signed in, and its dialog with what their token allows. */
+/** The buttons in the top bar that log out and say who is signed in, and the dialog with what their token allows. */
 
-import { openDialog } from "../dialogs.js";
+import { openDialog, showToast } from "../dialogs.js";
 import { element, setText } from "../dom.js";
 import { formatInstant } from "../format.js";
 import { definitionList } from "../pages/details-view.js";
 import { describeLimits } from "./limits.js";
 import { roleLabelOf } from "./roles.js";
 import { describeAbilities, formatNames } from "./scope.js";
+import { session } from "./session.js";
 
 /** Returns a function that shows the feed's identity. */
 export function wireSignedIn(button, feed) {
@@ -20,6 +21,16 @@ export function wireSignedIn(button, feed) {
     button.title = `Signed in as ${name}`;
     button.ariaLabel = button.title;
   };
+}
+
+export function wireLogOut(button) {
+  button.addEventListener("click", async () => {
+    try {
+      await session.logOut();
+    } catch (error) {
+      showToast(`You are logged out here, but the provider has not revoked your sign-in. ${error.message}`);
+    }
+  });
 }
 
 function openIdentityDialog({ id, subject = null, user = null, scope, limits }) {

@@ -28,8 +28,8 @@ export const CANARY = "picoCanary";
 /** An XSS payload that breaks out of an attribute and runs a script. */
 export const HOSTILE = `"><img src=x onerror="window.${CANARY}=1"><script>window.${CANARY}=1</script>`;
 
-/** Logs an error for a value that was not meant for display, however briefly a page shows it. */
-const REPORT_UNFORMATTED_VALUES = String.raw`new MutationObserver((changes) => {
+/** Logs an error for a value that was not meant for display, however briefly a page shows it. Swagger UI has such class names. */
+const REPORT_UNFORMATTED_VALUES = String.raw`location.pathname === "/docs" || new MutationObserver((changes) => {
   for (const { type, target, addedNodes } of changes) {
     for (const node of type === "childList" ? addedNodes : [target]) {
       const found = /\[object \w+\]|\bundefined\b|\bNaN/.exec(node.outerHTML ?? node.textContent);

@@ -2,7 +2,6 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Browser, Page } from "playwright-core";
 import { ALL, ok, ROOT } from "../../services/auth/secure-cluster.ts";
-import { launchChromiumWithPageCache } from "../../support/chromium.ts";
 import { eventually } from "../../support/eventually.ts";
 import { TestProvider } from "../../support/oidc-provider.ts";
 import { Dashboard } from "./dashboard.ts";
@@ -47,7 +46,7 @@ describeInBrowser("the back/forward cache", () => {
     dashboard = await Dashboard.start({ flags });
     provider.allowRedirectTo(`${dashboard.adminUrl}/`);
     await ok(ROOT, `${dashboard.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/support", scope: SUPPORT } });
-    browser = await launchChromiumWithPageCache();
+    browser = dashboard.browser;
   }, TEST_MS_MAX);
 
   afterEach(async () => {
@@ -56,7 +55,6 @@ describeInBrowser("the back/forward cache", () => {
 
   afterAll(async () => {
     await using _ = provider;
-    await browser.close();
     await dashboard[Symbol.asyncDispose]();
   }, TEST_MS_MAX);
 

@@ -153,7 +153,8 @@ describeInBrowser("signing in", () => {
     await ok(null, `${dashboard.adminUrl}/admin/sign-in`);
     const policyOf = async (path: string) => (await fetch(dashboard.adminUrl + path)).headers.get("content-security-policy");
     expect(await policyOf("/?code=1")).toContain(`; connect-src 'self' ${provider.issuer}/token ${provider.issuer}/token/revocation;`);
-    expect(await policyOf("/docs")).toContain("; connect-src 'self';");
+    expect(await policyOf("/docs")).toBe(await policyOf("/"));
+    expect(await policyOf("/favicon.svg")).toContain("; connect-src 'self';");
   });
 
   it("renews a token before it expires, without disturbing the page", async () => {
@@ -178,6 +179,59 @@ describeInBrowser("signing in", () => {
     await reloadWithExpiredToken(page);
     await untilLive(page);
     expect(provider.requests.slice(countBefore).filter((path) => path === "/token")).toHaveLength(1);
+  });
+
+  it("a reload during a renewal keeps the user signed in", async () => {
+    const page = await signIn("supporter");
+    await untilLive(page);
+    const before = await storedToken(page);
+    const spent = Promise.withResolvers<{ status: number }>();
+    // The provider spends the refresh token, and its response never reaches the page.
+    await page.route(
+      `${provider.issuer}/token`,
+      (route) => {
+        spent.resolve(fetch(route.request().url(), { method: "POST", body: new URLSearchParams(route.request().postData() ?? "") }));
+      },
+      { times: 1 },
+    );
+    await passMostOfAnHour(page);
+    expect((await spent.promise).status).toBe(200);
+    await page.reload();
+    await eventually("a new token", async () => ![before, null].includes(await storedToken(page).catch(() => null)), TEST_MS_MAX);
+    await untilLive(page);
+    expect(page.url()).toBe(`${dashboard.adminUrl}/${LIVE_VIEW}`);
+    await reloadWithExpiredToken(page);
+    await untilLive(page);
+  });
+
+  it("the API's page renews the token, follows the role, appends a text and logs out", async () => {
+    const page = await signIn("supporter");
+    await untilLive(page);
+    await page.getByRole("link", { name: "API", exact: true }).click();
+    const open = async (operationId: string) => {
+      const block = page.locator(`[id$="-${operationId}"]`);
+      await block.locator(".opblock-summary-control").click();
+      return block;
+    };
+    const issue = await open("postAdminTokens");
+    await issue.getByText(/^Not permitted: .*issue_token/).waitFor();
+    expect(await issue.getByRole("button", { name: "Try it out" }).count()).toBe(0);
+    expect(await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Tokens" }).count()).toBe(0);
+
+    const expired = await provider.sign({ sub: "supporter", groups: ["support"], iat: 1000, exp: 2000 });
+    await page.evaluate(`import("/app/auth/session.js").then(({ session }) => void (session.token = "${expired}"))`);
+    const append = await open("postPicoName");
+    await append.getByRole("button", { name: "Try it out" }).click();
+    await append.locator('[data-param-name="name"] input').fill("/orders");
+    await append.locator("textarea.body-param__text").fill("typed on the page");
+    await append.getByRole("button", { name: "Execute" }).click();
+    expect((await append.locator(".live-responses-table tr.response td.response-col_status").textContent())?.trim()).toBe("200");
+    const read = await fetch(`${dashboard.picoUrl}/orders?last=1`, { headers: { authorization: `Bearer ${ROOT}` } });
+    expect(await read.text()).toContain("typed on the page");
+
+    await Promise.all([page.waitForResponse("**/token/revocation"), press(page, "Log out")]);
+    await page.locator(".btn.authorize.unlocked").waitFor();
+    expect([await storedToken(page), await page.locator(".live-responses-table").count()]).toEqual([null, 0]);
   });
 
   it("says so if a renewal fails, and one click leads back to the page", async () => {

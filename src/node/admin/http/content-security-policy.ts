@@ -1,6 +1,6 @@
 /**
  * The Content-Security-Policy of the dashboard and the API explorer. They show stream names and records from users, so injected markup must
- * never run. They connect only to their own listener, and the dashboard also to its provider's endpoints for tokens.
+ * never run. They connect only to their own listener, and to the provider's endpoints for tokens.
  */
 
 export function contentSecurityPolicy(providerEndpoints: readonly string[]): string {

@@ -18,6 +18,8 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
 };
 
 const DASHBOARD_PATHS: readonly string[] = ["/", "/index.html"];
+/** The pages that renew a provider's token. */
+const SIGNED_IN_PATHS: readonly string[] = [...DASHBOARD_PATHS, ...pathsOf("docs/index.html")];
 
 const SECURITY_HEADERS: ResponseHeaders = {
   "referrer-policy": "no-referrer",
@@ -61,7 +63,7 @@ export class StaticFiles {
     const file = this.#files.get(exchange.rawPath);
     if (file === undefined) return null;
     if (exchange.method !== "GET" && exchange.method !== "HEAD") return methodNotAllowedResponse(exchange, ["GET", "HEAD"]);
-    const signIn = DASHBOARD_PATHS.includes(exchange.rawPath) ? this.signIn : null;
+    const signIn = SIGNED_IN_PATHS.includes(exchange.rawPath) ? this.signIn : null;
     const respond = () => fileResponse(exchange, file, signIn?.endpoints ?? []);
     // The sign-in may have begun on another node. Only its last step waits for the provider, so pasting a token never does.
     const needsEndpoint = signIn?.endpoints.length === 0 && new URLSearchParams(exchange.rawQuery).has("code");
