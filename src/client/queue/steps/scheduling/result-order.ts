@@ -16,6 +16,7 @@ import type { Use } from "../../../../wire/call-dependents.ts";
 import { afterMicrotasks } from "../../../core/async/after-microtasks.ts";
 import { parseSuffix } from "../../children/call-names.ts";
 import { type KnownStep, type StepRecords, type StepResult, seenBy } from "../core/step-records.ts";
+import { UnstartedOperations } from "./unstarted-operations.ts";
 
 /**
  * How often `letPromisesSettle` yields. A result may pass through many layers of the program's async functions before it reaches a race or
@@ -43,7 +44,7 @@ interface Waiting {
 
 export class ResultOrder {
   readonly #waiting: Waiting[] = [];
-  readonly #startedNames = new Set<string>();
+  readonly #unstarted: UnstartedOperations;
   readonly #skippedOperations = new Map<string, KnownStep>();
   /** The `resultIndex` of each result that the handler has received in this delivery. */
   readonly #returnedIndexes = new Set<number>();
@@ -67,7 +68,9 @@ export class ResultOrder {
     private readonly records: StepRecords,
     private readonly onIdle: () => void,
     private readonly hasOpenCallBefore: (resultIndex: number) => boolean,
-  ) {}
+  ) {
+    this.#unstarted = new UnstartedOperations(records);
+  }
 
   /** Whether the handler has received, in this delivery, both the result of this operation and the last one that it may depend on. */
   hasReturned({ name, usedCount }: Use): boolean {
@@ -105,12 +108,12 @@ export class ResultOrder {
    * handler's latest result do not count, because they may never come.
    */
   get hasOperationsAhead(): boolean {
-    return this.records.operations.some((operation) => this.#isAhead(operation));
+    return this.#unstarted.some((operation) => seenBy(operation) >= this.#seen);
   }
 
   /** Like `hasOperationsAhead`, without the operations inside steps. Those come only when their step runs. */
   get hasOuterOperationsAhead(): boolean {
-    return this.records.operations.some((operation) => operation.outer === undefined && this.#isAhead(operation));
+    return this.#unstarted.some((operation) => operation.outer === undefined && seenBy(operation) >= this.#seen);
   }
 
   /**
@@ -124,10 +127,6 @@ export class ResultOrder {
       const canOvertake = type !== "step" || this.records.failures.failureIndexOf(name) === index;
       return canOvertake && outer === undefined && index < seenMax && !this.#returnedNames.has(name);
     });
-  }
-
-  #isAhead(operation: KnownStep): boolean {
-    return seenBy(operation) >= this.#seen && !this.#startedNames.has(operation.name);
   }
 
   /** How long the handler must have been inactive before `skip` is called. */
@@ -164,7 +163,7 @@ export class ResultOrder {
 
   /** Notes that the handler has started this operation. If it had been skipped, it and the skipped ones after it are expected again. */
   noteOperation(name: string): void {
-    this.#startedNames.add(name);
+    this.#unstarted.noteStart(name);
     const skipped = this.#skippedOperations.get(name);
     if (skipped === undefined) return;
     for (const other of this.#skippedOperations.values()) if (seenBy(other) >= seenBy(skipped)) this.#skippedOperations.delete(other.name);
@@ -230,10 +229,9 @@ export class ResultOrder {
    * within that same function, because it is never started again once the outer step is stored.
    */
   #missingBefore({ resultIndex, start }: StepResult): KnownStep[] {
-    return this.records.operations.filter((operation) => {
-      const isExpected = seenBy(operation) <= resultIndex && (operation.outer === undefined || operation.outer === start.outer);
-      return isExpected && !this.#startedNames.has(operation.name) && !this.#skippedOperations.has(operation.name);
-    });
+    const outers = start.outer === undefined ? [undefined] : [undefined, start.outer];
+    const expected = outers.flatMap((outer) => this.#unstarted.expectedBefore(resultIndex, outer));
+    return expected.filter(({ name }) => !this.#skippedOperations.has(name)).sort((left, right) => left.index - right.index);
   }
 
   /**

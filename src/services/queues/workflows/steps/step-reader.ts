@@ -5,9 +5,9 @@
  */
 import { KIB, MIB } from "../../../../lib/units.ts";
 import { nameOfInvalidSignal } from "../../../../wire/invalid-signal.ts";
-import type { JobStreamSource } from "../../core/job-stream-types.ts";
+import type { JobRecord, JobStreamSource } from "../../core/job-stream-types.ts";
 import type { StepPage } from "../../definitions/queue-service.ts";
-import { fromStepRecord, type StoredStep } from "./step-format.ts";
+import { formatStep, fromStepRecord, isFormatted, type StoredStep } from "./step-format.ts";
 import { StepSummaries, StepSummary } from "./step-summaries.ts";
 
 /** A page ends once it has this size. */
@@ -44,11 +44,17 @@ export class StepReader {
     let sizeBytes = 0;
     for (let next = from; next < tail; ) {
       if (sizeBytes >= pageBytes) return { steps, next, more: true };
-      const read = await this.#read(name, next, tail, Math.min(READ_BYTES, pageBytes - sizeBytes));
-      this.note(name, this.knownSummary(name), next, read);
+      const page = await this.source.read(name, next, tail, Math.min(READ_BYTES, pageBytes - sizeBytes));
+      const summary = this.knownSummary(name);
+      // Every delivery reads all steps again, so a record is parsed only if the summary lacks it, or its text must change.
+      const needsParsing = ({ offset, text }: JobRecord): boolean => offset >= summary.next || format !== formatStep || !isFormatted(text);
+      const read = parseSteps(page.records.filter(needsParsing), page.next);
+      this.note(name, summary, next, read);
       const isReplaced = await this.#findReplaced(name, read, tail);
-      for (const [offset, step] of read.steps) {
-        const text = format(isReplaced(offset) ? { ...step, name: nameOfInvalidSignal(step.name, offset) } : step);
+      for (const { offset, text: stored } of page.records) {
+        const step = read.steps.get(offset);
+        const renamed = step !== undefined && isReplaced(offset) ? { ...step, name: nameOfInvalidSignal(step.name, offset) } : step;
+        const text = renamed === undefined ? stored : format(renamed);
         steps.push(text);
         sizeBytes += text.length;
       }
@@ -107,7 +113,7 @@ export class StepReader {
 
   async #read(name: string, from: number, to: number, bytesMax: number): Promise<ReadSteps> {
     const { records, next } = await this.source.read(name, from, to, bytesMax);
-    return { steps: new Map(records.map((record) => [record.offset, fromStepRecord(record)])), next };
+    return parseSteps(records, next);
   }
 
   /** Returns the cached summary without reading anything, so it may lack the newest records. */
@@ -120,4 +126,8 @@ export class StepReader {
     summary.extend(from, next, steps);
     if (this.source.exists(name)) this.summaries.keep(name, summary);
   }
+}
+
+function parseSteps(records: readonly JobRecord[], next: number): ReadSteps {
+  return { steps: new Map(records.map((record) => [record.offset, fromStepRecord(record)])), next };
 }
