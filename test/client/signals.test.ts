@@ -146,7 +146,9 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   calls["PicoJob.findRef"] = () => open(queue.job({ id: "a" })).findRef(options);
   calls["PicoJob.sendSignal"] = () => job.sendSignal("approval", null, options);
   calls["PicoJob.timeOut"] = () => job.timeOut("approval", options);
-  calls["PicoJob.cancelIf"] = () => job.cancelIf("ready", options);
+  calls["PicoQueue.changeJobs"] = () => queue.changeJobs({ route: "/cancels", requests: [{ ref: REF }], onUnknownOutcome() {} }, options);
+  calls["PicoQueue.jobPages"] = () => queue.jobPages(options).next();
+  calls["PicoQueue.deadLetterPages"] = () => queue.deadLetterPages(options).next();
   for (const [name, producer] of Object.entries(producers)) {
     calls[`${name}.append`] = () => producer.append("a", options);
     // The first record fills the queue.

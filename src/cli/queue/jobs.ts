@@ -1,7 +1,8 @@
 /** The `pico queue` commands for single jobs. */
 import { JobError } from "../../client/queue/core/job-error.ts";
-import type { JobStatus, PicoJob } from "../../client/queue/job.ts";
+import { type JobStatus, type PicoJob, readJob } from "../../client/queue/job.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { LISTED_STATES } from "../../wire/jobs.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";
@@ -18,8 +19,9 @@ import { findFinishedJobs } from "./filters/finished-search.ts";
 import { finishedStreamOf, lookUpFinishedJob } from "./finished-lookup.ts";
 import { noteInvalidSignal } from "./invalid-signal.ts";
 import { changeMatches, forOneJob, noteOpenCall, REF_OPERAND, withJob } from "./job-command.ts";
-import { printFinishedJob, printJob } from "./job-lines.ts";
+import { printFinishedJob, printJobs } from "./job-lines.ts";
 import { findOperandRefOfAnyJob } from "./job-operand.ts";
+import { pageSizeFor, printPages } from "./job-pages.ts";
 import { JobTable } from "./job-table.ts";
 import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
@@ -110,8 +112,13 @@ function listJobs(call: CommandCall): Promise<number> {
   }
   if (since !== null) throw new PicoError("settings", "--since needs --state done; add that, or leave it out", { flag: "--since" });
   return withQueue(call, async (open) => {
-    const jobs = open.queue.jobs({ ...filters, ...(state !== null && { state }), onSkipped: noteSkipped(self) });
-    const count = await printUpTo(limit, jobs, (job) => table?.addJob(job) ?? printJob(call, job)).finally(() => table?.end());
+    const options = { ...filters, ...(state !== null && { state }), pageSize: pageSizeFor(limit), onSkipped: noteSkipped(self) };
+    const print = async (items: readonly JsonObject[]): Promise<void> => {
+      const jobs = items.map(readJob);
+      if (table === null) await printJobs(call, jobs);
+      else for (const job of jobs) await table.addJob(job);
+    };
+    const count = await printPages(limit, open.queue.jobPages(options), print).finally(() => table?.end());
     const stream = state === "done" ? await finishedStreamOf(open) : null;
     if (stream !== null) printNote(self, `these are only the latest ends; add --since 1h or a filter to list whole jobs from ${stream}`);
     if (filters === null || count > 0) return;
@@ -176,7 +183,7 @@ async function printResult(job: PicoJob, { self }: CommandCall, open: OpenQueue)
 async function describeJob(job: PicoJob, call: CommandCall, open: OpenQueue): Promise<void> {
   const status = await job.describe();
   const finished = await lookUpFinishedJob(call.self, open, status);
-  await (finished === null ? printJob(call, status) : printFinishedJob(call, finished, status));
+  await (finished === null ? printJobs(call, [status]) : printFinishedJob(call, finished, status));
   const { failedStep } = finished ?? status;
   if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");
   if (status.replacedBy !== undefined) printNote(call.self, `the job has been rerun, and goes on as ${status.replacedBy}`);

@@ -5,6 +5,7 @@ import { runProgram } from "../../../src/cli/program.ts";
 import { MatchChanger } from "../../../src/cli/queue/filters/change-matches.ts";
 import { oldestFirst } from "../../../src/cli/queue/filters/finished-order.ts";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
+import { QueueJobs } from "../../../src/services/queues/service/job-service.ts";
 import { OVERRIDES_MAX } from "../../../src/services/queues/state/entries/offset-overrides.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
@@ -48,6 +49,18 @@ async function createWithLetters(name: string) {
   const refs = await Promise.all([7, 8, 7].map((shop) => queue.send({ shop }, { key: "anna" })));
   await rejectAll(queue);
   return { queue, refs };
+}
+
+/** Makes the server begin only the first change of each request, as if its time were up. */
+function oneChangePerRequest() {
+  const { changeMany } = QueueJobs.prototype;
+  return spyOn(QueueJobs.prototype, "changeMany").mockImplementation(function (this: QueueJobs, changes) {
+    return changeMany.call(this, changes.slice(0, 1));
+  });
+}
+
+function isChange(target: string): boolean {
+  return /\/(cancels|retries)$/.test(target);
 }
 
 test("the lists take each filter, and say what they have skipped and where else to look", async () => {
@@ -100,20 +113,22 @@ test("a command with a doubtful selection changes nothing", async () => {
 
 test("a redrive takes each match once and in its key's order, although the jobs die again", async () => {
   const { queue, refs } = await createWithLetters("redriven");
+  using _ = oneChangePerRequest();
   const result = await pico("redrive redriven --where .shop=7", () => rejectAll(queue).then(() => PASS));
   expect(result).toMatchObject({ exitCode: 0, refs: [refs[0], refs[2]], errors: "redriven=2\n" });
   expect(await queue.describe()).toMatchObject({ ready: 1, dead: 2 });
 });
 
 test("a redrive starts none of its letters in an ordered dead-letter queue", async () => {
-  const { queue, refs } = await createWithLetters("ordered-letters");
+  const { queue } = await createWithLetters("ordered-letters");
   const letters = await create("ordered-letters-dead", { source: (await queue.describe()).deadLetters, ordered: true, trim: true });
   const first = await letters.receive();
   expect(first).toHaveLength(1);
   await letters.settle({ retry: first.map(({ receipt }) => ({ receipt, delayMs: HOUR_MS })) });
   const received: unknown[] = [];
+  using _ = oneChangePerRequest();
   const { errors } = await pico("redrive ordered-letters --text shop", async ({ target }) => {
-    if (target.includes(refs[1])) received.push(...(await letters.receive()));
+    if (isChange(target)) received.push(...(await letters.receive()));
     return PASS;
   });
   expect([errors, received.length]).toEqual(["redriven=3\n", 0]);
@@ -122,7 +137,7 @@ test("a redrive starts none of its letters in an ordered dead-letter queue", asy
 test("a redrive does not wake a job that someone else has redriven meanwhile", async () => {
   const { queue, refs } = await createWithLetters("raced");
   const { errors } = await pico("redrive raced --where .shop=8", async ({ target }) => {
-    if (!target.endsWith(refs[1])) return PASS;
+    if (!isChange(target)) return PASS;
     await queue.job(refs[1]).retry();
     await queue.settle({ snooze: (await queue.receive()).map(({ receipt }) => ({ receipt, delayMs: HOUR_MS })) });
     return PASS;
@@ -170,8 +185,8 @@ test("a redrive without a filter is retried for as long as --retry-sec says, and
 
 test("a cancel with --state leaves a job that has left that state just before the request arrives", async () => {
   const { queue, refs } = await createWithLetters("revived");
-  const result = await pico("cancel revived --state dead --where .shop=7", async ({ method, target }) => {
-    if (method !== "GET" && target.includes(refs[0])) await queue.job(refs[0]).retry();
+  const result = await pico("cancel revived --state dead --where .shop=7", async ({ target }) => {
+    if (isChange(target)) await queue.job(refs[0]).retry();
     return PASS;
   });
   expect(result).toMatchObject({ refs: [refs[2]], errors: "cancelled=1\npico: 1 of 2 matching jobs were no longer dead\n" });
@@ -247,8 +262,9 @@ test("a cancel in batches stops when the pause has ended", async () => {
   });
 });
 
-test("an interrupt waits for the job in progress, and prints what was done", async () => {
+test("an interrupt waits for the request in progress, and prints what was done", async () => {
   const { queue, refs } = await createWithLetters("interrupted");
+  using _ = oneChangePerRequest();
   const result = await pico("redrive interrupted --key anna", ({ method, target }) => {
     if (method === "POST" && !target.includes("/withheld")) interrupt();
     return PASS;
@@ -261,9 +277,64 @@ test("an interrupt waits for the job in progress, and prints what was done", asy
 test("a failure stops the command, which prints what was done", async () => {
   const { refs } = await createWithLetters("failing");
   const conflict = { kind: "answer", status: 409, body: '{"error":"conflict","message":"no room"}' } as const;
-  const result = await pico("redrive failing --key anna", ({ target }) => (target.includes(`${refs[1]}/retry`) ? conflict : PASS));
+  using changes = oneChangePerRequest();
+  const result = await pico("redrive failing --key anna", () => (changes.mock.calls.length > 0 ? conflict : PASS));
   expect(result).toMatchObject({ exitCode: 1, refs: [refs[0]] });
-  expect(result.errors).toMatch(/^redriven=1\n.*1 of 3 .* request failed\n.*1 of 3 .* not been reached.*\n.*no room/);
+  expect(result.errors).toMatch(/^redriven=1\n.*2 of 3 matching jobs were not redriven, because the request failed\n.*no room/);
+});
+
+test("a refusal after a lost response does not claim that the jobs were left alone", async () => {
+  await createWithLetters("unsure");
+  const forbidden = { kind: "answer", status: 403, body: '{"error":"permission_denied","message":"no right"}' } as const;
+  let count = 0;
+  const { exitCode, errors } = await pico("cancel unsure --key anna", ({ target }) => {
+    if (!isChange(target)) return PASS;
+    return ++count === 1 ? { kind: "lose-answer" } : forbidden;
+  });
+  expect(exitCode).not.toBe(0);
+  expect(errors).toMatch(/^cancelled=0\npico: 3 of 3 matching jobs may not have been cancelled/m);
+});
+
+test("a redrive whose response was lost counts its own jobs, and not one that someone has discarded", async () => {
+  const { queue, refs } = await createWithLetters("lost-redrive");
+  let count = 0;
+  const result = await pico("redrive lost-redrive --key anna", async ({ target }) => {
+    if (!isChange(target) || ++count > 1) return PASS;
+    await queue.job(refs[1]).cancel();
+    return { kind: "lose-answer" };
+  });
+  expect(result.refs).toEqual([refs[0], refs[2]]);
+  expect(result.errors).toEndWith("redriven=2\npico: 1 of 3 matching jobs were no longer dead\n");
+});
+
+test("a redrive leaves a job that has died again since it was listed", async () => {
+  const { queue, refs } = await createWithLetters("died-again");
+  const { errors } = await pico("redrive died-again --where .shop=8", async ({ target }) => {
+    if (!isChange(target)) return PASS;
+    await eventually("the job has a later time of death", async () => {
+      await queue.job(refs[1]).retry();
+      await rejectAll(queue);
+      return new Set(await Array.fromAsync(queue.deadLetters(), ({ deadAtMs }) => deadAtMs)).size > 1;
+    });
+    return PASS;
+  });
+  expect(errors).toBe("redriven=0\npico: 1 of 1 matching jobs had been redriven meanwhile, and have died again\n");
+});
+
+test("more jobs than fit one request are redriven in their order, listed and cancelled, each with a few requests", async () => {
+  const queue = await create("many");
+  const refs = await Promise.all(Array.from({ length: 1100 }, (_, at) => queue.send(at, { key: "anna" })));
+  for (let round = 0; round < 11; round++) await rejectAll(queue);
+  for (const line of ["redrive many --key anna", "jobs many", "cancel many --key anna"]) {
+    let count = 0;
+    const result = await pico(line, (_, index) => {
+      count = index + 1;
+      return PASS;
+    });
+    expect(result).toMatchObject({ exitCode: 0, refs });
+    expect(count).toBeLessThan(40);
+  }
+  expect(await queue.describe()).toMatchObject({ ready: 0, dead: 0 });
 });
 
 test("with --state done, the filters apply to this queue's finished jobs as they were sent", async () => {

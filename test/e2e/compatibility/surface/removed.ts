@@ -17,6 +17,12 @@ const LOCATE_ROUTE = [
 
 /** The manual does not show these members, most of which served the fallbacks for older servers. */
 const INTERNAL_MEMBERS = [
+  "JobOf -> JobOf.cancelIf",
+  "JobOf -> JobOf.cancelIf()<>: boolean",
+  "PicoJob -> PicoJob.cancelIf",
+  "PicoJob -> PicoJob.cancelIf()<>: boolean",
+  "TypedJob -> TypedJob.cancelIf",
+  "TypedJob -> TypedJob.cancelIf()<>: boolean",
   "FilesStatus -> FilesStatus.backfill.hasOlderNode is optional",
   "FilesStatus -> FilesStatus.backfill.hasOlderNode",
   "FilesStatus -> FilesStatus.backfill.hasOlderNode: boolean",
