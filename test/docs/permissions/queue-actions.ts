@@ -163,6 +163,7 @@ export const QUEUE_ACTIONS: Actions = {
     prepare: createQueue,
     ways: {
       HTTP: request("GET"),
+      "HTTP, for a delete": request("GET", "/deletion"),
       client: (caller, scene) => queueOf(caller, scene).describe(),
       pico: command("describe"),
     },
@@ -424,9 +425,10 @@ export const QUEUE_ACTIONS: Actions = {
     },
   },
   "set a schedule, which outlives the token": {
-    prepare: createQueue,
+    prepare: createSchedule,
     ways: {
-      HTTP: request("PUT", "/schedules/daily", { everyMs: 86_400_000, body: "tick" }),
+      HTTP: request("PUT", "/schedules/weekly", { everyMs: 86_400_000, body: "tick" }),
+      "HTTP, in part": request("PATCH", "/schedules/daily", { body: "tock" }),
       client: (caller, scene) => queueOf(caller, scene).schedule("daily", "tick", { everyMs: 86_400_000 }),
       pico: command("schedule", "daily", "--every", "1d"),
     },

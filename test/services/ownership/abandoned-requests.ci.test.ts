@@ -124,6 +124,7 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/messages/{ref}/signals`, input: () => ({ name: "approval" }) },
   { request: `POST ${QUEUE}/messages/{ref}/timeouts`, input: () => ({ name: "approval" }), prepare: addWait },
   { request: `PUT ${QUEUE}/schedules/{schedule}`, input: () => ({ everyMs: 24 * HOUR_MS, body: "tick" }) },
+  { request: `PATCH ${QUEUE}/schedules/{schedule}`, input: () => ({ everyMs: 48 * HOUR_MS }), prepare: addSchedule },
   { request: `POST ${QUEUE}/schedules/{schedule}/run`, prepare: addSchedule },
   { request: `DELETE ${QUEUE}/schedules/{schedule}`, prepare: addSchedule },
   { request: "CancelMessageMoveTask", input: ({ name }) => ({ TaskHandle: `${name}:task` }), prepare: addMoveTask },
@@ -174,7 +175,7 @@ async function createScene(core: NodeCore, name: string, { prepare }: Row): Prom
 async function stateOf({ queues, metadata }: NodeCore, { name, leasedRef }: Scene): Promise<string> {
   if (metadata.view.streamByName(queueStreamName(name)) === null) return "deleted";
   const { ready, leased, delayed, dead, pausedKeyCount, settings } = await queues.describe(name);
-  const schedules = (await queues.schedules(name, "", 10)).map((schedule) => schedule.name);
+  const schedules = (await queues.schedules(name, "", 10)).map((schedule) => [schedule.name, schedule.timing]);
   const streams = metadata.view.listStreams(`/${name}/`, null, 10).map((entry) => entry.name);
   const jobs = queues.jobs(name);
   const { events } = JSON.parse(await jobs.readOutput(leasedRef, 0, 0, NEVER));

@@ -76,3 +76,19 @@ export function latestTick(timing: Timing, dueMs: number, nowMs: number): number
   }
   return latestMs;
 }
+
+/** Undefined keeps a member, and null removes it. */
+interface TimingChange {
+  readonly cron: string | null | undefined;
+  readonly everyMs: number | null | undefined;
+  readonly timeZone: string | null | undefined;
+}
+
+/** A new expression replaces an interval, and a new interval an expression. Throws `bad_request`, as `toTiming` does. */
+export function changeTiming(timing: Timing, change: TimingChange): Timing {
+  const old = { cron: null, everyMs: null, timeZone: null, ...timing };
+  const keptCron = typeof change.everyMs === "number" ? null : old.cron;
+  const keptEveryMs = typeof change.cron === "string" ? null : old.everyMs;
+  const { cron = keptCron, everyMs = keptEveryMs, timeZone = old.timeZone } = change;
+  return toTiming(cron, everyMs, timeZone ?? "UTC");
+}

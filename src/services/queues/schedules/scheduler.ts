@@ -23,7 +23,7 @@ import type { Payer } from "../../auth/account.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { QueueContext } from "../core/context.ts";
-import type { Schedule, ScheduleInput } from "../definitions/queue-service.ts";
+import type { Schedule, ScheduleInput, ScheduleRequest } from "../definitions/queue-service.ts";
 import { headerText } from "../definitions/record-headers.ts";
 import { tickAfter, ticksPerSecond } from "../definitions/schedule-timing.ts";
 import type { ScheduleCost, StoredSchedule } from "../state/format/record.ts";
@@ -45,14 +45,15 @@ export class Scheduler {
   /**
    * Creates or replaces a schedule, and resolves once that is durable. `payers` are the accounts of the caller's token, with their limits.
    */
-  async put(input: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
+  async put(input: ScheduleRequest, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
     this.#checkJob(input.record);
     const result = await this.limits.withTenantLock(payers, () => this.#checkAndPut(input, payers));
     await this.context.store();
     return result;
   }
 
-  async #checkAndPut({ name, timing, record }: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
+  async #checkAndPut(request: ScheduleRequest, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
+    const { name, timing, record, replaces } = request;
     const { state, mustRunFlag } = this.context;
     const definition = toDefinition({ name, timing, record });
     // Only a new schedule takes more memory, so only that is rejected if the node is short of it.
@@ -60,7 +61,18 @@ export class Scheduler {
     const cost = await this.#checkCost(definition, payers);
     // `setFor` stores the must-run flag, and then runs the function. A queue that already has a schedule has the flag.
     const isFirst = state.schedules.byName.size === 0;
-    return isFirst ? mustRunFlag.setFor(() => this.#putInState(definition, cost)) : this.#putInState(definition, cost);
+    const put = (): Schedule & { readonly isNew: boolean } => {
+      if (replaces !== undefined) this.#checkUnchanged(replaces, definition);
+      return this.#putInState(definition, cost);
+    };
+    return isFirst ? mustRunFlag.setFor(put) : put();
+  }
+
+  /** A call that is repeated after a lost response finds its own change, which is no conflict. */
+  #checkUnchanged(expected: ScheduleInput, wanted: Definition): void {
+    const current = this.context.state.schedules.byName.get(wanted.name);
+    if (current !== undefined && (isSameDefinition(current, toDefinition(expected)) || isSameDefinition(current, wanted))) return;
+    throw new PicoError("conflict", `schedule ${quoteInput(wanted.name)} was changed or deleted at the same time; try again`);
   }
 
   #putInState(definition: Definition, cost: ScheduleCost | undefined): Schedule & { readonly isNew: boolean } {

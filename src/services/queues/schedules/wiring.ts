@@ -5,7 +5,7 @@ import type { Payer } from "../../auth/account.ts";
 import type { CallKinds } from "../core/calls.ts";
 import type { QueueContext } from "../core/context.ts";
 import { NEVER, type QueueTask, REVISIT_MS } from "../core/task.ts";
-import type { ScheduleInput } from "../definitions/queue-service.ts";
+import type { ScheduleRequest } from "../definitions/queue-service.ts";
 import type { ScheduleLimits } from "./schedule-limits.ts";
 import { Scheduler } from "./scheduler.ts";
 import { TickAppender } from "./tick-appender.ts";
@@ -44,7 +44,7 @@ export const sendTicks: QueueTask<Schedules> = {
 
 export function defineScheduleCalls({ defineUrgent, defineChange, defineRead }: CallKinds<{ readonly schedules: Schedules }>) {
   return {
-    put: defineChange("putSchedule", ({ schedules }, values: [ScheduleInput, readonly Payer[]]) => schedules.scheduler.put(...values)),
+    put: defineChange("putSchedule", ({ schedules }, values: [ScheduleRequest, readonly Payer[]]) => schedules.scheduler.put(...values)),
     delete: defineChange("deleteSchedule", ({ schedules }, [name]: [string]) => schedules.scheduler.remove(name)),
     list: defineRead("schedules", ({ schedules }, [from, limit]: [string, number]) => schedules.scheduler.list(from, limit)),
     rates: defineUrgent("scheduleRates", async ({ schedules }, [accounts]: [string[]]) => schedules.scheduler.ratesOf(accounts)),

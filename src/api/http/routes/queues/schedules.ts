@@ -1,13 +1,14 @@
 /** The routes under `/_sys/queues/{queue}/schedules`. */
 
 import { Type as t } from "@sinclair/typebox";
+import { isSubjectHeader } from "../../../../domain/auth/subject-header.ts";
 import { PicoError } from "../../../../lib/errors.ts";
 import { randomHex } from "../../../../lib/random.ts";
 import { requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import { stampSubject } from "../../../../services/auth/subject.ts";
 import { eitherDayWarning } from "../../../../services/queues/definitions/cron/either-day.ts";
 import type { QueueService, Schedule } from "../../../../services/queues/definitions/queue-service.ts";
-import { tickAfter, toTiming } from "../../../../services/queues/definitions/schedule-timing.ts";
+import { changeTiming, tickAfter, toTiming } from "../../../../services/queues/definitions/schedule-timing.ts";
 import { sizeOf } from "../../../../services/topics/segments/merge-runs.ts";
 import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
 import { SCHEDULE_EVERY_MS } from "../../../../wire/queue-settings.ts";
@@ -51,7 +52,7 @@ const ScheduleDocument = t.Object(
       ),
       "if none has",
     ),
-    warning: t.Optional(t.String({ description: "Only in the response to `PUT`: the timing may not mean what was intended" })),
+    warning: t.Optional(t.String({ description: "Only in the response to `PUT` or `PATCH`: the timing may not mean what was intended" })),
     ...contentFields,
   },
   { $id: "Schedule" },
@@ -75,6 +76,11 @@ function scheduleDocument(
   const { seq: _seq, timestamp: _timestamp, ...message } = JSON.parse(encodePicoJsonRecord({ ...record, offset: 0, timestampMs: 0 }));
   const run = lastRun && { ref: formatRef(refPrefixOf(queue), lastRun.origin), outcome: lastRun.outcome, endedAt: lastRun.endedAtMs };
   return { name, ...timing, nextTimesMs, lastAtMs, lastRun: run ?? null, ...message };
+}
+
+function documentWithWarning(queue: string, schedule: Schedule): Document<typeof ScheduleDocument> {
+  const warning = "cron" in schedule.timing ? eitherDayWarning(schedule.timing.cron) : null;
+  return { ...scheduleDocument(queue, schedule), ...(warning !== null && { warning }) };
 }
 
 function noSuchSchedule(name: string): PicoError {
@@ -111,9 +117,42 @@ const put = route({
     const sent = decodeRecordMembers(message, "schedule");
     const [record = sent] = stampSubject([sent], call.exchange.grant?.subject ?? null);
     const schedule = await queuesOf(call).putSchedule(call.params.queue, { name: call.params.schedule, timing, record });
-    const warning = "cron" in timing ? eitherDayWarning(timing.cron) : null;
-    const document = { ...scheduleDocument(call.params.queue, schedule), ...(warning !== null && { warning }) };
-    return call.respond(schedule.isNew ? 201 : 200, document);
+    return call.respond(schedule.isNew ? 201 : 200, documentWithWarning(call.params.queue, schedule));
+  },
+});
+
+const change = route({
+  method: "PATCH",
+  path: "/_sys/queues/{queue}/schedules/{schedule}",
+  audit: "none",
+  permission: onQueue("schedule"),
+  summary: "Change a schedule",
+  description: "Changes the given members of an existing schedule, and keeps the others. Null removes a member.",
+  body: {
+    description: "Any members of a schedule.",
+    schema: t.Object({ ...timingFields, ...messageFields }, { $id: "ScheduleChange", additionalProperties: false }),
+    example: { cron: "0 8 * * MON-FRI" },
+  },
+  responses: {
+    ...WITH_BODY,
+    200: THE_SCHEDULE,
+    409: failure("Another request came in between", "conflict", 'schedule "digest" was changed or deleted at the same time; try again'),
+  },
+  async handle(call) {
+    const { queue, schedule: name } = call.params;
+    const { cron, everyMs, timeZone, ...message } = await call.body();
+    const old = await findSchedule(queuesOf(call), queue, name);
+    const timing = changeTiming(old.timing, { cron, everyMs, timeZone });
+    const given = decodeRecordMembers(message, "schedule");
+    const changed = {
+      key: "key" in message || "key_b64" in message ? given.key : old.record.key,
+      body: "body" in message || "body_b64" in message ? given.body : old.record.body,
+      // As after a PUT, the job has the subject of the caller, and not that of the token which set it before.
+      headers: "headers" in message ? given.headers : old.record.headers.filter((header) => !isSubjectHeader(header.name)),
+    };
+    const [record = changed] = stampSubject([changed], call.exchange.grant?.subject ?? null);
+    const replaces = { name, timing: old.timing, record: old.record };
+    return documentWithWarning(queue, await queuesOf(call).putSchedule(queue, { name, timing, record, replaces }));
   },
 });
 
@@ -198,4 +237,4 @@ const remove = route({
   },
 });
 
-export const SCHEDULE_ROUTES: RouteFamily["routes"] = [put, list, describe, run, remove];
+export const SCHEDULE_ROUTES: RouteFamily["routes"] = [put, change, list, describe, run, remove];
