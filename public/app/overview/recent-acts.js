@@ -1,6 +1,6 @@
 /** The overview's table of the recent acts of the audit log, on all nodes. */
 import { element, ignoringRepeats, renderWhenChanged, setText } from "../dom.js";
-import { formatCount, formatInstant, formatMoment, formatNumberOf, NO_VALUE } from "../format.js";
+import { formatCount, formatDuration, formatInstant, formatMoment, formatNumberOf, NO_VALUE } from "../format.js";
 import { POLL_MS } from "../node-feed.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { errorMessage, sendForJson } from "../requests.js";
@@ -78,12 +78,17 @@ function callerOf({ token, subject, user, isCallerHidden }) {
   return caller.replace(/\p{Bidi_Control}/gu, "\ufffd");
 }
 
+/** The audit log has the length of a pause in milliseconds. */
+function withReadableLength(detail) {
+  return detail?.replace(/(?<= for )(\d+) ms$/, (_, ms) => formatDuration(Number(ms)));
+}
+
 function row([shown, moment]) {
   const { atMs, act, name, detail, records, jobs, address, protocol, outcome, count } = shown;
   const tags = [count > 1 && `${formatCount(count)} alike`, outcome === "unknown" && "outcome unknown"].filter(Boolean);
   const held = records !== null && `had ${formatNumberOf(records, "record")}`;
   const changed = jobs !== undefined && `${act.startsWith("purge") ? "discarded " : ""}${formatNumberOf(jobs, "job")}`;
-  const details = [detail, changed || held].filter(Boolean);
+  const details = [act === "pause_key" ? withReadableLength(detail) : detail, changed || held].filter(Boolean);
   return element(
     "tr",
     {},

@@ -8,7 +8,7 @@ import { parseExactJson } from "./exact-json.js";
 const QUEUES_PATH = "/pico/_sys/queues";
 const JSON_HEADERS = { "content-type": "application/json" };
 const KEY_CHARACTERS_MAX = 256;
-const LISTED_KEYS_MAX = 100;
+export const LISTED_KEYS_MAX = 100;
 const CHANGES_MAX = 10_000;
 const WITHHELD_PER_REQUEST_MAX = 1000;
 
@@ -32,6 +32,11 @@ export async function describeQueue(name, signal) {
 export async function createQueue(name, settings) {
   const request = { method: "PUT", headers: JSON_HEADERS, body: JSON.stringify(settings), timeoutMs: WRITE_TIMEOUT_MS };
   return (await sendForJson(queuePath(name), request)).status === 201;
+}
+
+/** Returns `{ deletesSource, deletesDeadLetters, scheduleCount }`. */
+export async function previewDelete(name) {
+  return (await sendForJson(`${queuePath(name)}/deletion`)).value;
 }
 
 export async function deleteQueue(name, { keepSource }) {
@@ -275,16 +280,18 @@ export async function listSchedules(name, cursor, signal) {
 }
 
 export async function hasSchedule(queue, name) {
-  for (let cursor = ""; cursor !== undefined; ) {
-    const { schedules, next } = await listSchedules(queue, cursor);
-    if (schedules.some((schedule) => schedule.name === name)) return true;
-    cursor = next;
-  }
-  return false;
+  // A page starts at the name that is its cursor.
+  const { schedules } = await listSchedules(queue, name);
+  return schedules[0]?.name === name;
 }
 
 export function putSchedule(queue, name, schedule) {
   return sendJson("PUT", schedulePath(queue, name), schedule);
+}
+
+/** Changes only the given members. Fails with 404 if the schedule is gone. */
+export function changeSchedule(queue, name, changes) {
+  return sendJson("PATCH", schedulePath(queue, name), changes);
 }
 
 /** Returns `{ ref }`. A repeat with the same id returns the same job. */

@@ -7,7 +7,8 @@ import { formatCount, formatMoment, NO_VALUE } from "../format.js";
 import { nodeNowMs } from "../node-clock.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { errorMessage } from "../requests.js";
-import { listKeys, pauseKey, resumeKey } from "./api.js";
+import { typedText } from "../typed-values.js";
+import { LISTED_KEYS_MAX, listKeys, pauseKey, resumeKey } from "./api.js";
 import { tracksKeys } from "./key-limits.js";
 
 const MINUTE_MS = 60_000;
@@ -17,14 +18,12 @@ const NOT_TRACKED = "This queue does not track keys. In its settings, turn on fa
 
 /** `refresh` reloads the queue after an action. Returns `{ node, show(queue) }`. */
 export function makeKeys(name, { refresh, signal }) {
-  let shownQueue = null;
   let loadNumber = 0;
-  const reload = () => Promise.all([show(shownQueue), refresh()]);
   const actions = {
-    pause: (key) => openPause(key, (chosenKey, forMs) => pauseKey(name, chosenKey, forMs).then(reload)),
+    pause: (key) => openPause(key, (chosenKey, forMs) => pauseKey(name, chosenKey, forMs).then(refresh)),
     resume: (key) =>
       resumeKey(name, key)
-        .then(reload)
+        .then(refresh)
         .catch((error) => showToast(errorMessage(error))),
   };
   const pausedTable = makeKeyTable("Paused keys", ["Paused until"], actions);
@@ -38,25 +37,40 @@ export function makeKeys(name, { refresh, signal }) {
     pausedTable.node.hidden = true;
     backlogTable.show([], { emptyText: text, note: "" });
   };
+  const showPaused = (paused, count) => {
+    pausedTable.node.hidden = false;
+    pausedTable.show(paused.map(describePause), {
+      emptyText: "No key is paused.",
+      note: count > paused.length ? `These are ${paused.length} of ${formatCount(count)} paused keys.` : "",
+    });
+  };
+  /** A pause outlasts the setting that made the queue track keys. */
+  const showUntracked = ({ pausedKeys, pausedKeyCount }) => {
+    if (pausedKeys === undefined) return showProblem(NOT_TRACKED);
+    buttons.hidden = true;
+    showPaused(pausedKeys, pausedKeyCount);
+    backlogTable.show([], { emptyText: NOT_TRACKED, note: "" });
+  };
   const show = async (queue) => {
-    shownQueue = queue;
     const number = ++loadNumber;
-    if (!tracksKeys(queue)) return showProblem(NOT_TRACKED);
+    if (!tracksKeys(queue)) return showUntracked(queue);
     const [{ value: keys, reason }] = await Promise.allSettled([listKeys(name, signal)]);
     if (signal.aborted || number !== loadNumber) return;
     if (keys === undefined) return showProblem(errorMessage(reason));
-    pausedTable.node.hidden = false;
     buttons.hidden = false;
-    pausedTable.show(keys.paused.map(describePause), {
-      emptyText: "No key is paused.",
-      note: keys.pausedCount > keys.paused.length ? `These are ${keys.paused.length} of ${formatCount(keys.pausedCount)} paused keys.` : "",
-    });
-    backlogTable.show(keys.backlogs.map(describeBacklog), {
-      emptyText: "No key has waiting jobs.",
-      note: keys.isComplete ? "" : "The queue has not counted all its jobs, so a key may have more than this shows.",
-    });
+    showPaused(keys.paused, keys.pausedCount);
+    const emptyText = keys.isComplete ? "No key has waiting jobs." : "No key has waiting jobs among those counted.";
+    backlogTable.show(keys.backlogs.map(describeBacklog), { emptyText, note: describeCoverage(keys) });
   };
   return { node: element("div", { class: "panel-column" }, pausedTable.node, backlogTable.node), show };
+}
+
+function describeCoverage({ backlogs, isComplete }) {
+  const sentences = [
+    backlogs.length === LISTED_KEYS_MAX && `These are the ${LISTED_KEYS_MAX} largest. Other keys may have waiting jobs too.`,
+    !isComplete && "The queue has not counted all its jobs, so a key may have more than this shows.",
+  ];
+  return sentences.filter(Boolean).join(" ");
 }
 
 function describePause({ key, untilMs }) {
@@ -72,14 +86,14 @@ function describeBacklog({ key, waiting, running, pausedUntilMs }) {
 /** Returns `{ node, show(items, { emptyText, note }) }`. An item is `{ key, isPaused, texts }`, with a text for each of `columns`. */
 function makeKeyTable(title, columns, actions) {
   const body = element("tbody");
-  const panel = tablePanel(title, ["Key", ...columns, "Action"], body);
+  const panel = tablePanel(title, ["Key", ...columns, "Action"], body, "card-table");
   const noteLine = element("p", { class: "hint", hidden: true });
   panel.node.append(noteLine);
   let rowsByKey = new Map();
   const show = (items, { emptyText, note }) => {
     // A key keeps its row while the backlogs change places, so that a poll does not take the focus from its button.
     const focused = body.contains(document.activeElement) ? document.activeElement : null;
-    rowsByKey = new Map(items.map(({ key }) => [key, rowsByKey.get(key) ?? makeKeyRow(key, columns.length, actions)]));
+    rowsByKey = new Map(items.map(({ key }) => [key, rowsByKey.get(key) ?? makeKeyRow(key, columns, actions)]));
     renderWhenChanged(body, [...rowsByKey.keys()], () => [...rowsByKey.values()].map((row) => row.node));
     if (focused?.isConnected) focused.focus({ preventScroll: true });
     for (const item of items) rowsByKey.get(item.key).show(item);
@@ -91,9 +105,9 @@ function makeKeyTable(title, columns, actions) {
 }
 
 /** Returns `{ node, show(item) }`. */
-function makeKeyRow(key, cellCount, actions) {
+function makeKeyRow(key, columns, actions) {
   let isPaused = false;
-  const cells = Array.from({ length: cellCount }, () => element("td"));
+  const cells = columns.map((label) => element("td", { "data-label": label }));
   const button = element("button", {
     type: "button",
     onclick: ignoringRepeats(() => (isPaused ? actions.resume(key) : actions.pause(key))),
@@ -118,12 +132,13 @@ function openPause(key, pause) {
   const minutes = element("input", { type: "number", value: String(PAUSE_MINUTES_DEFAULT), required: true, ...range });
   openDialog({
     title: "Pause a key",
+    subject: key,
     content: [
       key === null ? field("Key", typedKey) : element("p", { class: "name-to-type" }, element("code", {}, key)),
       field("Minutes", minutes, "No job of the key starts for this long. Running jobs finish, and a longer pause stays."),
     ],
     submitLabel: "Pause key",
-    isReady: () => key !== null || typedKey.value !== "",
-    submit: () => pause(key ?? typedKey.value, Math.ceil(Number(minutes.value) * MINUTE_MS)),
+    isReady: () => key !== null || typedText(typedKey) !== "",
+    submit: () => pause(key ?? typedText(typedKey), Math.ceil(Number(minutes.value) * MINUTE_MS)),
   });
 }

@@ -7,7 +7,7 @@ import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, for
 import { plotHistory } from "../history.js";
 import { markTabs, statTile } from "../pages/page-parts.js";
 import { queueHref, queuesHref, streamHref } from "../routes.js";
-import { makeLimits, makePause, makeProtection, makeSchedules } from "./controls.js";
+import { makePause, makeProtection } from "./controls.js";
 import { makeRemovalPanel } from "./dialogs/removal.js";
 import { FAIRNESS } from "./fairness.js";
 import { HIDDEN_ERRORS } from "./hidden-errors.js";
@@ -16,7 +16,11 @@ import { makeKeys } from "./keys.js";
 import { formatOldest } from "./list-page.js";
 import { makeOutcomeRates } from "./outcomes.js";
 import { makeJobs } from "./panel/jobs.js";
+import { makeSchedules } from "./schedules/panel.js";
 import { openSendDialog } from "./sending.js";
+import { ATTEMPTS } from "./settings/attempts.js";
+import { LIMITS } from "./settings/limits.js";
+import { makeNumberPanel } from "./settings/number-panel.js";
 import { makeTogglePanel } from "./toggle-panel.js";
 import { lacksWorker } from "./workers.js";
 
@@ -47,7 +51,8 @@ export function makeOverview(name, { feed, refresh, navigate, signal }) {
   const charts = makeCharts(signal);
   const schedules = makeSchedules(name, (ref) => navigate(queueHref(name, { job: ref })), signal);
   const settings = [
-    makeLimits(name, refresh),
+    makeNumberPanel(name, refresh, ATTEMPTS),
+    makeNumberPanel(name, refresh, LIMITS),
     makeTogglePanel(name, refresh, FAIRNESS),
     makeTogglePanel(name, refresh, HIDDEN_ERRORS),
     makeRemovalPanel(name, { refresh, navigate }),

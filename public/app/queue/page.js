@@ -12,7 +12,10 @@ export function showQueue(root, firstRoute, { feed, signal, navigate }) {
   let route = firstRoute;
   /** Undefined until it is loaded, and null if it does not exist. */
   let queue;
-  let isLoading = false;
+  /** The request for the description that is in flight, or null. */
+  let loading = null;
+  /** A token's scope never changes, so a request that was denied is not repeated. */
+  let isForbidden = false;
   /** The overview or a job's page. */
   let shown = null;
   let jobAbort = new AbortController();
@@ -23,14 +26,16 @@ export function showQueue(root, firstRoute, { feed, signal, navigate }) {
     missing.hidden = queue !== null;
     if (queue !== null || shown === overview) shown.show(queue);
   };
+  /** It replaces a request that is in flight, whose response may be from before an action. */
   const refresh = async () => {
-    if (isLoading || document.hidden) return;
-    isLoading = true;
-    const [{ status, value, reason }] = await Promise.allSettled([describeQueue(name, signal)]);
-    // A token's scope never changes.
-    isLoading = isDenied(reason);
-    if (signal.aborted) return;
-    if (isDenied(reason)) shown.node.hidden = true;
+    if (isForbidden || document.hidden) return;
+    const request = describeQueue(name, signal);
+    loading = request;
+    const [{ status, value, reason }] = await Promise.allSettled([request]);
+    if (signal.aborted || loading !== request) return;
+    loading = null;
+    isForbidden = isDenied(reason);
+    if (isForbidden) shown.node.hidden = true;
     setText(problem, status === "fulfilled" ? "" : errorMessage(reason));
     overview.plot(value ?? null);
     if (status !== "fulfilled") return;
@@ -78,8 +83,8 @@ export function showQueue(root, firstRoute, { feed, signal, navigate }) {
   };
 
   feed.listen(() => {
-    if (feed.link === "live") void refresh();
-    else overview.plot(null);
+    if (feed.link !== "live") overview.plot(null);
+    else if (loading === null) void refresh();
   }, signal);
   mount();
   if (route.job === "") overview.follow(route);

@@ -2,6 +2,7 @@
 import { openDialog, showToast } from "../dialogs.js";
 import { checkboxRow, choiceRow, element, field, setText, textInput } from "../dom.js";
 import { queueHref } from "../routes.js";
+import { typedText } from "../typed-values.js";
 import { findJob, sendJob } from "./api.js";
 
 const COPY_TEXT =
@@ -89,8 +90,8 @@ export function openSendDialog(name, { isFair }, onSent) {
     if (format === "json") requireJson(body.value);
     const job = {
       body: body.value,
-      id: id.value || generatedId,
-      ...(key.value !== "" && { key: key.value }),
+      id: typedText(id) || generatedId,
+      ...(typedText(key) !== "" && { key: typedText(key) }),
       ...(delay.value !== "" && { delayMs: Math.round(1000 * Number(delay.value)) }),
       ...(priority.value !== "" && { priority: Number(priority.value) }),
       ...(output.checked && { output: true }),

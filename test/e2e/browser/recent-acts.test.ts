@@ -32,7 +32,7 @@ describeInBrowser("recent acts", () => {
       const rows = page.getByRole("region", { name: "Recent acts" }).locator("tbody tr");
       await rows.nth(9).waitFor();
       const cellsOf = async (text: string) => (await rows.filter({ hasText: text }).locator("th, td").allTextContents()).slice(1, 5);
-      expect(await cellsOf("60000 ms")).toEqual(["pause key", "a/emails", `${HOSTILE} for 60000 ms`, "root"]);
+      expect(await cellsOf("for 1 min")).toEqual(["pause key", "a/emails", `${HOSTILE} for 1 min`, "root"]);
       expect(await cellsOf("redrive")).toEqual(["redrive dead letters", "a/emails", "1 job", "root"]);
       expect(await dashboard.hasRun(page)).toBe(false);
     },

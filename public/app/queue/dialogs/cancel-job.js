@@ -3,6 +3,7 @@ import { openDialog, showToast } from "../../dialogs.js";
 import { element } from "../../dom.js";
 import { cancelJob, changeJob } from "../api.js";
 import { nameOf } from "../job/job-facts.js";
+import { keptCopiesNote, WORKFLOW_TEXT } from "./what-stays.js";
 
 const CANCEL = {
   title: "Cancel job",
@@ -20,13 +21,14 @@ const DISCARD = {
 };
 
 /** A letter that is redriven while the dialog is open is left alone. */
-export function openCancelDialog(name, job, onDone) {
+export function openCancelDialog(name, job, queue, onDone) {
   const { title, text, submitLabel, done, apply } = job.state === "dead" ? DISCARD : CANCEL;
   const submit = async () => {
     showChange(job, await apply(name, job), done);
     await onDone();
   };
-  openDialog({ title: `${title} ${nameOf(job)}`, content: element("p", {}, text), submitLabel, isDanger: true, submit });
+  const content = [element("p", {}, text), element("p", {}, WORKFLOW_TEXT), keptCopiesNote(queue)];
+  openDialog({ title: `${title} ${nameOf(job)}`, content, submitLabel, isDanger: true, submit });
 }
 
 /** Shows `done`, or why the job was not changed. */

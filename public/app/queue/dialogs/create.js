@@ -2,19 +2,22 @@
 import { openDialog, showToast } from "../../dialogs.js";
 import { checkboxRow, element, field, textInput } from "../../dom.js";
 import { queueHref } from "../../routes.js";
+import { typedCount } from "../../typed-values.js";
 import { createQueue } from "../api.js";
 
 export function openCreateQueueDialog(navigate) {
   const name = textInput("emails");
   const source = textInput();
-  const attempts = element("input", { type: "number", min: "1" });
-  const lease = element("input", { type: "number", min: "1", step: "any" });
+  const attempts = element("input", { type: "text", inputmode: "numeric" });
+  const lease = element("input", { type: "number", min: "1", max: String(12 * 3600), step: "any" });
   const ordered = element("input", { type: "checkbox" });
   const submit = async () => {
     const queue = name.value.trim();
+    const attemptsMax = typedCount(attempts);
+    if (attemptsMax === 0) throw new Error("Attempts: enter at least 1, or nothing for the default.");
     const isNew = await createQueue(queue, {
       ...(source.value.trim() !== "" && { source: source.value.trim().replace(/^\/?/, "/") }),
-      ...(attempts.value !== "" && { attemptsMax: attempts.valueAsNumber }),
+      ...(attemptsMax !== null && { attemptsMax }),
       ...(lease.value !== "" && { leaseMs: Math.round(1000 * lease.valueAsNumber) }),
       ...(ordered.checked && { ordered: true }),
     });

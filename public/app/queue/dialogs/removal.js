@@ -1,12 +1,13 @@
-/** The panel and the dialogs that purge and delete a queue. */
+/** The panel that purges or deletes a queue, and the dialog of a purge. */
 import { REQUESTS } from "../../auth/permissions.js";
 import { restrict } from "../../auth/restrict.js";
 import { confirmByName, showToast } from "../../dialogs.js";
-import { checkboxRow, element, setText } from "../../dom.js";
-import { formatNumberOf } from "../../format.js";
-import { exportWarning, feedingQueueWarning } from "../../pages/removal-warnings.js";
-import { queuesHref } from "../../routes.js";
-import { deleteQueue, describeQueue, purgeQueue } from "../api.js";
+import { element, setText } from "../../dom.js";
+import { formatCount, formatNumberOf } from "../../format.js";
+import { feedingQueueWarning } from "../../pages/removal-warnings.js";
+import { purgeQueue } from "../api.js";
+import { openDeleteDialog } from "./delete-queue.js";
+import { keptCopiesNote, WORKFLOW_TEXT } from "./what-stays.js";
 
 const SUMMARY = "A purge discards the ready, leased and delayed jobs. A delete also removes the queue itself.";
 export const PROTECTED_TEXT = "The queue is protected, so it cannot be emptied or deleted. Turn off the protection first.";
@@ -19,7 +20,7 @@ export function makeRemovalPanel(name, { refresh, navigate }) {
     restrict(element("button", { type: "button", class: "danger-quiet", disabled: true, onclick }, label), request);
   const buttons = [
     button("Purge", REQUESTS.purgeQueue, () => openPurge(name, shown, refresh)),
-    button("Delete queue", REQUESTS.deleteQueue, () => openDelete(name, shown, navigate)),
+    button("Delete queue", REQUESTS.deleteQueue, () => openDeleteDialog(name, shown, navigate)),
   ];
   const summary = element("p", {}, SUMMARY);
   const show = (queue) => {
@@ -49,47 +50,18 @@ function openPurge(name, queue, refresh) {
     title: "Purge this queue",
     name,
     noun: "queue",
-    consequence: "All ready, leased and delayed jobs are permanently discarded, with their unfinished children. Its own dead letters stay.",
+    consequence: "All ready, leased and delayed jobs are permanently discarded, with their unfinished children.",
     fields: [
       element("p", {}, `The queue has ${countUnfinished(queue)}. Any job that is sent before you confirm is included.`),
+      element("p", {}, WORKFLOW_TEXT),
+      element("p", {}, `Its own dead letters stay (${formatCount(queue.dead)}), and its schedules go on sending jobs.`),
+      keptCopiesNote(queue),
       queue.trim && feedingQueueWarning(queue),
     ],
     submitLabel: "Purge permanently",
     submit: async () => {
       showToast(`Discarded ${formatNumberOf(await purgeAndNameReaders(name, { dead: false }), "job")}`);
       await refresh();
-    },
-  });
-}
-
-function openDelete(name, queue, navigate) {
-  const { source, trim, dead, createdAtMs } = queue;
-  const keepSource = element("input", { type: "checkbox" });
-  const fate = `If the queue has created ${source} and no other queue reads it, that is deleted too, with the dead letters and the results.`;
-  const sourceFields = trim
-    ? [
-        element("p", {}, fate),
-        feedingQueueWarning(queue),
-        exportWarning(source),
-        checkboxRow(keepSource, "Keep the source and the dead letters"),
-      ]
-    : [element("p", {}, `Its source ${source} stays.`)];
-  confirmByName({
-    title: "Delete this queue",
-    name,
-    noun: "queue",
-    consequence: `The queue and its schedules are permanently deleted. It has ${countUnfinished(queue)} and ${formatNumberOf(dead, "dead letter")}.`,
-    fields: sourceFields,
-    submitLabel: "Delete permanently",
-    submit: async () => {
-      // After a lost response, a worker may have created the queue again before the user repeats this.
-      const current = await describeQueue(name);
-      if (current !== null && current.createdAtMs !== createdAtMs) {
-        throw new Error("The queue was deleted and created again meanwhile. Look at the new one before you delete it.");
-      }
-      if (current !== null) await deleteQueue(name, { keepSource: keepSource.checked || !trim });
-      showToast(`Deleted ${name}`);
-      navigate(queuesHref());
     },
   });
 }

@@ -44,7 +44,14 @@ export async function openEditDialog(name, listed, onReplaced, signal) {
     parentNote,
   ];
   const submit = () => replace(name, letter, { ...start.read(), ...editor.read() }, onReplaced);
-  openDialog({ title: `Edit job ${nameOf(letter)}`, content, submitLabel: "Replace the letter", isDanger: true, submit });
+  openDialog({
+    title: `Edit job ${nameOf(letter)}`,
+    subject: letter.ref,
+    content,
+    submitLabel: "Replace the letter",
+    isDanger: true,
+    submit,
+  });
 }
 
 async function prepare(name, listed, from, signal) {

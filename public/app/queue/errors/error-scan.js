@@ -23,6 +23,10 @@ export class ErrorScan {
     this.total = total;
   }
 
+  again() {
+    return new ErrorScan({ queue: this.#queue, total: this.total });
+  }
+
   async next(signal) {
     const request = { state: "dead", order: "newest", brief: true, cursor: this.#cursor, limit: PAGE_LETTERS, signal };
     const { messages, next } = await waitingOutLimits(() => listJobs(this.#queue, request));

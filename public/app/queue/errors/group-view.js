@@ -10,22 +10,24 @@ export function openGroupView({ name, search, pattern, isFiltered, render, signa
   let first = 0;
   let error = null;
   let isLoading = false;
-  /** The whole job for each brief letter of the page. */
+  /** The whole job for each brief letter of the page, by its death, so that it outlasts a repeat of the count. */
   const lookups = new Map();
+  const deathOf = ({ ref, deadAt }) => `${ref} ${deadAt}`;
 
   const lookUp = async (letter) => {
     try {
       const job = await waitingOutLimits(() => findJob(name, letter.ref, signal));
-      if (job.state === "dead" && job.deadAt === letter.deadAt) lookups.set(letter, job);
-      else lookups.set(letter, { ...letter, hasMovedOn: true });
+      if (job.state === "dead" && job.deadAt === letter.deadAt) lookups.set(deathOf(letter), job);
+      else lookups.set(deathOf(letter), { ...letter, hasMovedOn: true });
     } catch (failure) {
       error = failure;
     }
   };
   const load = async (page) => {
-    const missing = page.filter((letter) => letter.isBrief && !lookups.has(letter));
+    const missing = page.filter((letter) => letter.isBrief && !lookups.has(deathOf(letter)));
     if (missing.length === 0 || isLoading || error !== null) return;
-    for (const letter of lookups.keys()) if (!page.includes(letter)) lookups.delete(letter);
+    const shown = page.map(deathOf);
+    for (const death of lookups.keys()) if (!shown.includes(death)) lookups.delete(death);
     isLoading = true;
     await mapLimited(missing, lookUp);
     isLoading = false;
@@ -42,7 +44,7 @@ export function openGroupView({ name, search, pattern, isFiltered, render, signa
     const page = found.slice(first, first + PAGE_JOBS);
     void load(page);
     return {
-      jobs: page.map((letter) => lookups.get(letter) ?? letter),
+      jobs: page.map((letter) => lookups.get(deathOf(letter)) ?? letter),
       // The letters of a key must be redriven in the order in which they died.
       matches: found.toReversed(),
       isNewestFirst: true,

@@ -20,8 +20,12 @@ const SIGNED_NUMBERS = /(?:(?<!\w)-)?#(?:[-.,:_]#)*/g;
 const CODES = [
   /(?:[Ss]tatus|[Cc]ode|HTTP(?:\/[\d.]+)?|SMTP|http|smtp|[Ss]ignal|returned|responded with)[ :="'(]{1,4}-?\d{1,3}\b/,
   /(?:[Ee]rrno|[Ee]rror[ _]?[Cc]ode|SQLSTATE|ORA)[ :="'[-]{1,4}\d[\dA-Z]{0,4}\b/,
-  // An HTTP status at the start of a message.
-  /(?:^|(?:Error|Exception):? )[45]\d\d\b/,
+  // An HTTP status at the start of a message, or after a word that announces one. A unit or more digits make it a quantity.
+  /(?:^|(?:[Ee]rror|ERROR|[Ee]xception|[Rr]esponse|[Rr]esponded|[Rr]eplied|failed with|API)[ :=(#[]{1,3})[45]\d\d\b(?![.,:-]\d| ?m?s\b)/,
+  // The number of a database's or a provider's error. After a colon, a number is more likely an id.
+  /\b(?:[Ee]rror|ERROR) \d{4,5}\b(?![.,:-]\d| ?m?s\b)/,
+  // An HTTP status before its reason phrase.
+  /\b[45]\d\d:? \(?(?:Bad [RG]|Unauthorized|Payment Req|Forbidden|Not Found|Conflict|Unprocessable|Too Many|Internal Server|Service Unav|Gateway Time)/,
   // A mail server's reply, such as "550 5.1.1", or only its first number after a rejection.
   /\b[45]\d\d[ -][45]\.\d{1,3}\.\d{1,3}\b|(?:rejected|failed): [45]\d\d\b/,
   // A port names a service, whereas its address may change. The port of a client has five digits.

@@ -1,9 +1,9 @@
 /** The buttons that act on one job, in its row and on its page. */
 import { REQUESTS } from "../../auth/permissions.js";
-import { restrict } from "../../auth/restrict.js";
 import { showToast } from "../../dialogs.js";
-import { element, ignoringRepeats, renderWhenChanged } from "../../dom.js";
+import { element, renderWhenChanged } from "../../dom.js";
 import { errorMessage } from "../../requests.js";
+import { actionButton } from "../action-button.js";
 import { changeJob, redriveJob, timeOutWait } from "../api.js";
 import { openCancelDialog, showChange } from "../dialogs/cancel-job.js";
 import { confirmLateRedrive } from "../dialogs/redrive-child.js";
@@ -18,16 +18,13 @@ import { confirmTimeout, waitsForSignal } from "./job-wait.js";
 
 const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
 
-/** By the second click of a double click, the job may be in its next sleep, or have other buttons. */
-const button = (label, request, onclick) =>
-  restrict(element("button", { type: "button", onclick: ignoringRepeats(onclick) }, label), request);
-
 /**
  * `onChanged` gets the jobs that a button has acted on. `currentSignal` returns a signal that aborts when the user leaves the buttons' page,
- * so that a dialog which needs a lookup does not open over another. Returns `{ node, show(job) }`.
+ * so that a dialog which needs a lookup does not open over another. Returns `{ node, show(job, queue) }`.
  */
 export function makeJobButtons(name, onChanged, currentSignal) {
   let job;
+  let queue;
   const node = element("div", { class: "acts" });
   const refresh = () => onChanged([job]);
   const showFailure = (failure) => showToast(errorMessage(failure));
@@ -65,29 +62,30 @@ export function makeJobButtons(name, onChanged, currentSignal) {
   const makeButtons = () => {
     if (job.state === "done") {
       const onclick = () => openSendAgainDialog(name, job, refresh);
-      return canSendAgain(job) ? [button("Send again", REQUESTS.sendJob, onclick)] : [];
+      return canSendAgain(job) ? [actionButton("Send again", REQUESTS.sendJob, onclick)] : [];
     }
     const verb = job.state === "dead" ? "Discard" : "Cancel";
-    const cancel = () => openCancelDialog(name, job, refresh);
+    const cancel = () => openCancelDialog(name, job, queue, refresh);
     const edit = () => openAfterLookup(openEditDialog);
     if (waitsForSignal(job)) {
       const send = () => openSignalDialog(name, job, refresh);
       return [
-        button("Send signal", REQUESTS.signalJob, send),
-        button("Time out the wait", REQUESTS.timeOutWait, timeOut),
-        button(verb, REQUESTS.cancelJob, cancel),
+        actionButton("Send signal", REQUESTS.signalJob, send),
+        actionButton("Time out the wait", REQUESTS.timeOutWait, timeOut),
+        actionButton(verb, REQUESTS.cancelJob, cancel),
       ];
     }
     const replaceSignal = () => openAfterLookup(openReplaceSignalDialog);
     return [
-      canReplaceSignal(job) && button("Replace signal", REQUESTS.signalJob, replaceSignal),
-      canRetry(job) && button(RETRY_LABELS[job.state], job.state === "dead" ? REQUESTS.redriveJob : REQUESTS.retryJob, retry),
-      job.state === "dead" && button("Edit", REQUESTS.rerunJob, edit),
-      button(verb, REQUESTS.cancelJob, cancel),
+      canReplaceSignal(job) && actionButton("Replace signal", REQUESTS.signalJob, replaceSignal),
+      canRetry(job) && actionButton(RETRY_LABELS[job.state], job.state === "dead" ? REQUESTS.redriveJob : REQUESTS.retryJob, retry),
+      job.state === "dead" && actionButton("Edit", REQUESTS.rerunJob, edit),
+      actionButton(verb, REQUESTS.cancelJob, cancel),
     ].filter(Boolean);
   };
-  const show = (current) => {
+  const show = (current, description) => {
     job = current;
+    queue = description;
     const offers = [job.state, waitsForSignal(job) && job.wait.name, canRetry(job), canSendAgain(job), canReplaceSignal(job)];
     renderWhenChanged(node, offers, makeButtons);
   };

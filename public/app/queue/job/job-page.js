@@ -74,7 +74,7 @@ export function makeJobPage({ name, job: ref, died }, { listHref, onChanged, ref
     showText(errorLine, errorLineOf(job));
     offer.hidden = job.state !== "done" || job.absence !== undefined || (Boolean(queue.finishedJobs) && !isStreamDenied);
     renderWhenChanged(offer, [queue.source, queue.finishedJobs], () => offerNodes(name, queue, refresh));
-    buttons.show(job);
+    buttons.show(job, queue);
     content.show(job);
     details.show(job, parent.current());
     if (isParentDue) void parent.poll(job.parent);

@@ -8,6 +8,7 @@ import { errorMessage } from "../../requests.js";
 import { changeJob, findAbandoned, listAllJobs, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
 import { describeSkippedChildren } from "../dialogs/redrive-report.js";
 import { PROTECTED_TEXT, purgeAndNameReaders } from "../dialogs/removal.js";
+import { keptCopiesNote, WORKFLOW_TEXT } from "../dialogs/what-stays.js";
 import { countLines } from "../errors/groups.js";
 import { waitsForOthers } from "../job/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
@@ -46,6 +47,7 @@ const CANCEL = {
   submitLabel: "Remove the jobs",
   text: "They are removed permanently, with their unfinished children. A job that has left this tab by its turn is left alone.",
   isDanger: true,
+  warningFor: describeWorkflows,
   apply: changing("cancel"),
   withholding: whileWithheld,
 };
@@ -67,7 +69,7 @@ const DISCARD = {
   request: REQUESTS.cancelJob,
   done: "Discarded",
   submitLabel: "Discard permanently",
-  text: "They are removed permanently, with their unfinished children, and can then no longer be redriven.",
+  text: "They are removed permanently, with their unfinished children, and can then no longer be redriven. The queue's other jobs stay.",
   isDanger: true,
   apply: changing("cancel"),
   makeRunForAll: (name) => async () =>
@@ -91,15 +93,16 @@ const NOUNS = { ready: "ready job", leased: "leased job", delayed: "delayed job"
 const acceptedBy = ({ select }, jobs) => select?.(jobs) ?? jobs;
 
 /**
- * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection) }`, which takes the result of `selectionOf`.
+ * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection, queue) }`, which takes the result of `selectionOf`.
  * The labels change in place, so that a button keeps the focus.
  */
 export function makeBulkActions(name, onChanged, visibility) {
   let selection = null;
+  let queue = null;
   let isListing = false;
   const begin = async (action) => {
     const { state, count, matches, isPartial, orderWarning, isProtected } = selection;
-    const request = { name, action, state, noun: NOUNS[state], isPartial, orderWarning, onChanged };
+    const request = { name, queue, action, state, noun: NOUNS[state], isPartial, orderWarning, onChanged };
     // The server refuses a purge, but cannot tell that a cancel of every job amounts to one.
     if (action.isDanger && isProtected) return showToast(PROTECTED_TEXT);
     if (matches !== undefined) return confirmEach(request, matches);
@@ -120,8 +123,9 @@ export function makeBulkActions(name, onChanged, visibility) {
     );
   const buttons = new Map([RUN, REDRIVE, RESEND, CANCEL, DISCARD].map((action) => [action, buttonOf(action)]));
   const node = element("div", { class: "acts", hidden: true }, ...buttons.values());
-  const show = (current) => {
+  const show = (current, description) => {
     selection = current;
+    queue = description;
     node.hidden = current === null;
     for (const [action, button] of buttons) {
       const label = current !== null && ACTIONS[current.state].includes(action) ? labelOf(action, current) : null;
@@ -133,6 +137,12 @@ export function makeBulkActions(name, onChanged, visibility) {
   return { node, show };
 }
 
+/** A list shows that a job is a workflow only while it waits. Returns null if none does. */
+function describeWorkflows(jobs) {
+  const { length } = jobs.filter(({ wait, call }) => wait !== undefined || call !== undefined);
+  return length === 0 ? null : `This ends ${formatNumberOf(length, "half-finished workflow")}.`;
+}
+
 /** Returns null if the action would apply to no job. */
 function labelOf(action, { count, matches }) {
   // Only the list shows how many jobs an action accepts, so that count has to wait for the dialog.
@@ -141,9 +151,10 @@ function labelOf(action, { count, matches }) {
   return length === 0 ? null : `${action.verb} ${formatCount(length)} matching`;
 }
 
-function confirm({ name, action: { verb, submitLabel, text, isDanger } }, title, notes, submit) {
+function confirm({ name, queue, action: { verb, submitLabel, text, isDanger } }, title, notes, submit) {
   if (!isDanger) return openDialog({ title, content: [element("p", {}, text), ...notes], submitLabel: verb, submit });
-  return confirmByName({ title, name, noun: "queue", consequence: text, fields: notes, submitLabel, submit });
+  const fields = [element("p", {}, WORKFLOW_TEXT), keptCopiesNote(queue), ...notes];
+  return confirmByName({ title, name, noun: "queue", consequence: text, fields, submitLabel, submit });
 }
 
 /** Returns the checkbox of an action that can take children along, and otherwise null. */

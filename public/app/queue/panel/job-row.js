@@ -20,7 +20,7 @@ export function makeJobTable(body) {
   return element("table", { class: "job-table", "aria-label": "Jobs", hidden: true }, head, body);
 }
 
-/** `onChanged` gets the jobs that a button has acted on. Returns `{ node, show(job) }`. */
+/** `onChanged` gets the jobs that a button has acted on. Returns `{ node, show(job, queue) }`. */
 export function makeJobRow(name, onChanged, visibility) {
   const tag = element("span", { class: "tag" });
   const heading = element("th", { scope: "row", "data-cell": "job" });
@@ -42,7 +42,7 @@ export function makeJobRow(name, onChanged, visibility) {
     attempts,
     element("td", { "data-cell": "actions" }, buttons.node),
   );
-  const show = (job) => {
+  const show = (job, queue) => {
     const nowMs = nodeNowMs();
     const names = namesOf(job);
     showState(tag, job);
@@ -53,7 +53,7 @@ export function makeJobRow(name, onChanged, visibility) {
     setText(age, ageOf(job, nowMs));
     setText(attempts, job.attempts === undefined ? NO_VALUE : formatCount(job.attempts));
     void progress.show(job);
-    buttons.show(job);
+    buttons.show(job, queue);
   };
   return { node, show };
 }

@@ -6,13 +6,15 @@
  * and the `matches` for the bulk buttons. `isNewestFirst` says in which direction the pages turn.
  */
 import { element, renderWhenChanged, setText } from "../../dom.js";
+import { formatNumberOf } from "../../format.js";
 import { errorMessage, isDenied } from "../../requests.js";
 import { queueHref } from "../../routes.js";
 import { findRefOfId } from "../api.js";
 import { makeGroupList, surveyErrors } from "../errors/group-list.js";
 import { openGroupView } from "../errors/group-view.js";
 import { parseRef } from "../refs.js";
-import { adviceWithoutMatches } from "../search/query.js";
+import { FOLLOWED_JOBS_MAX, FollowUp } from "../search/follow-up.js";
+import { adviceWithoutMatches, problemOf } from "../search/query.js";
 import { TabSearches } from "../search/tab-searches.js";
 import { makeBulkActions } from "./bulk-actions.js";
 import { offerNodes } from "./finished-offer.js";
@@ -27,6 +29,8 @@ import { Visibility } from "./visibility.js";
 
 /** While jobs keep failing, a count on every poll would read megabytes each time, and move the groups under the pointer. */
 const SURVEY_INTERVAL_MS = 15_000;
+/** For this long after an action, the count follows every change, because the user is waiting for the outcome. */
+const AFTER_ACTION_MS = 60_000;
 
 /** The queue's own list of finished jobs has nothing that a filter could match. */
 const NO_VIEW = { start: () => {}, content: () => ({ jobs: [], error: null, isLoading: false, back: null, forward: null }) };
@@ -49,6 +53,9 @@ export function makeJobs(name, { refresh, navigate, signal }) {
   /** The queue's description when that count began. */
   let surveyed = null;
   let nextSurveyAtMs = 0;
+  let actedAtMs = 0;
+  /** By search or count, once the user has acted on its jobs. */
+  const followUps = new WeakMap();
   let view = NO_VIEW;
   let viewAbort = new AbortController();
   /** Rows outlive a reload, so that their links and buttons keep the focus. */
@@ -70,7 +77,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
       const isOutdated = surveyed.dead !== queue.dead || surveyed.failed !== queue.failed;
       const isEmptied = queue.dead === 0 || (survey.jobs.length === 0 && survey.scan.scanned > 0);
       const mayRepeat = !survey.isRunning && route.error === "" && (survey.scan.pageCount === 1 || isEmptied);
-      const isDue = Date.now() >= nextSurveyAtMs || isEmptied || survey.jobs.length === 0;
+      const isDue = Date.now() >= nextSurveyAtMs || Date.now() < actedAtMs + AFTER_ACTION_MS || isEmptied || survey.jobs.length === 0;
       if (!isOutdated || !mayRepeat || !isDue) return;
     }
     surveyed = queue;
@@ -95,23 +102,32 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     const ref = await findRefOfId(name, text, searchSignal).catch(() => null);
     if (ref !== null && !searchSignal.aborted && !visibility.isHidden) navigate(queueHref(name, { job: ref }));
   };
-  /** The jobs have left their tab for another one, whose matches are now out of date. Finished jobs stay where they are. */
+  /** The search or the count of errors that the tab shows. Finished jobs stay where they are, so their search does not count. */
+  const shownSearch = () => (currentState() === "done" ? null : (searches.get(currentState()) ?? survey));
+  const followUpOf = (search) => {
+    if (search === null) return null;
+    const options = { name, state: search === survey ? "dead" : currentState(), dependsOnErrors: search !== survey };
+    if (!followUps.has(search)) followUps.set(search, new FollowUp(search, options));
+    return followUps.get(search);
+  };
+  /** The jobs may be in any tab by now, so the matches of the others are out of date. No jobs stands for all of the tab. */
   const onChanged = async (jobs) => {
-    const state = currentState();
-    searches.clear(state);
-    if (state !== "done") searches.get(state)?.remove(jobs);
-    survey?.remove(jobs);
-    nextSurveyAtMs = 0;
-    render();
+    const isFew = jobs.length > 0 && jobs.length <= FOLLOWED_JOBS_MAX;
+    actedAtMs = Date.now();
+    searches.clear(currentState());
+    if (isFew) await followUpOf(shownSearch())?.follow(jobs);
     await refresh();
+    if (isFew || shownSearch() === null || signal.aborted) return;
+    restart();
+    followUpOf(shownSearch())?.watch(queue);
   };
   /** A job's page has acted on these jobs, which may have been in any tab. The user may be back in the list by now. */
   const noteChange = (jobs) => {
     if (searches === null) return;
     isDropped = searches.covers(currentState());
     searches.clear();
-    survey?.remove(jobs);
-    nextSurveyAtMs = 0;
+    actedAtMs = Date.now();
+    void followUpOf(survey)?.follow(jobs);
     if (isDropped && !visibility.isHidden) openView();
   };
 
@@ -151,13 +167,16 @@ export function makeJobs(name, { refresh, navigate, signal }) {
       return openView();
     }
     tabs.show(state, queue, searches);
-    bulkActions.show(selectionOf(content, state, route, queue));
-    searchBar.show(content.search === survey ? {} : content, route.search !== "");
+    bulkActions.show(selectionOf(content, state, route, queue), queue);
+    // The search box shows the error of a query that cannot match.
+    const isQueryInvalid = problemOf(route.search) !== null;
+    const error = content.error ?? followUps.get(shownSearch())?.error ?? null;
+    searchBar.show(content.search === survey || isQueryInvalid ? {} : content, route.search !== "");
     groupList.show(isDeadTab() ? (content.search ?? survey) : null, route);
     offer.hidden = state !== "done" || searches.stream !== null;
     renderWhenChanged(offer, [queue.source, queue.finishedJobs], () => offerNodes(name, queue, refresh));
-    setText(problem, content.error === null ? "" : errorMessage(content.error));
-    empty.hidden = content.isLoading || content.jobs.length > 0;
+    setText(problem, error === null ? "" : errorMessage(error));
+    empty.hidden = content.isLoading || content.jobs.length > 0 || isQueryInvalid;
     setText(empty, empty.hidden ? "" : emptyTextOf(content, state, route, queue));
     const isNewestFirst = state === "done" || content.isNewestFirst;
     showPageButton(back, isNewestFirst ? "Newer" : "Older", content.back);
@@ -166,7 +185,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     const keyOf = (job) => job.position ?? job.ref;
     const rowOf = (job) => rows.get(keyOf(job)) ?? makeJobRow(name, onChanged, visibility);
     rows = new Map(content.jobs.map((job) => [keyOf(job), rowOf(job)]));
-    for (const job of content.jobs) rows.get(keyOf(job)).show(job);
+    for (const job of content.jobs) rows.get(keyOf(job)).show(job, queue);
     showRows(Array.from(rows.values(), (row) => row.node));
   };
 
@@ -189,10 +208,12 @@ export function makeJobs(name, { refresh, navigate, signal }) {
       searches?.clear();
       searches = new TabSearches({ name, query, stream: currentStream(), onChange: render, visibility });
     }
-    isDropped = false;
     rows = new Map();
     updateSurvey();
     view = makeView();
+    // The job that was changed on its own page may still be on its way back to this tab.
+    if (isDropped) followUpOf(shownSearch())?.watch(queue);
+    isDropped = false;
     void view.start();
     void searches.preview(queue);
     render();
@@ -206,6 +227,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     updateSurvey();
     render();
     view.poll?.();
+    void followUps.get(shownSearch())?.poll(queue);
   };
   const follow = (wanted) => {
     const isSameView = JSON.stringify(wanted) === JSON.stringify(route);
@@ -236,14 +258,23 @@ function showPageButton(button, label, turn) {
   button.onclick = turn;
 }
 
-function emptyTextOf({ search, forward }, state, route, { historyMax, finishedJobs }) {
-  if (route.error !== "") return "None of the letters that were looked at is still dead with this error.";
+/** A redrive has not worked until its jobs have run. */
+function describeEmptyGroup({ ready, leased, delayed }) {
+  const fact = "None of the letters that were looked at has this error now.";
+  const unfinished = ready + leased + delayed;
+  if (unfinished === 0) return fact;
+  return `${fact} The queue still has ${formatNumberOf(unfinished, "unfinished job")}, and a redriven job may die again.`;
+}
+
+function emptyTextOf({ search, forward }, state, route, queue) {
+  const { historyMax, finishedJobs } = queue;
+  if (route.error !== "") return describeEmptyGroup(queue);
   if (route.search !== "" && search === undefined)
     return "Only a reference, or the id of a job that has just ended, can find a finished job here.";
   if (route.search !== "") return `No job in this tab matches. ${adviceWithoutMatches(route.search)}`.trim();
   if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
   if (forward !== null) return "None in this part of the queue.";
   return state === "done" && historyMax === 0
-    ? "The queue remembers no finished jobs, because its historyMax is 0."
+    ? "The queue remembers no finished jobs, because its history is turned off."
     : TABS[state].emptyText;
 }

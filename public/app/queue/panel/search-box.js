@@ -2,7 +2,7 @@
 import { element, setText } from "../../dom.js";
 import { makeConditionHint } from "../../search/filter.js";
 import { parseRef } from "../refs.js";
-import { hintFor } from "../search/query.js";
+import { hintFor, problemOf } from "../search/query.js";
 import { parseQuery } from "../search/query-parser.js";
 
 /** `onSubmit` gets the text. `onSearch` gets an empty text or a reference as soon as it is typed. Returns `{ node, show(text) }`. */
@@ -41,6 +41,9 @@ export function makeSearchBox(onSearch, onSubmit) {
   );
   const show = (text) => {
     input.value = text;
+    const isError = problemOf(text) !== null;
+    advice.className = isError ? "form-problem" : "hint";
+    advice.role = isError ? "alert" : "status";
     setText(advice, hintFor(text));
     advice.hidden = advice.textContent === "";
     conditionHint.show(parseQuery(text).text);

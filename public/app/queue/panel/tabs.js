@@ -2,6 +2,7 @@
 import { element, setText } from "../../dom.js";
 import { formatCount } from "../../format.js";
 import { queueHref } from "../../routes.js";
+import { problemOf } from "../search/query.js";
 
 export const TABS = {
   ready: { tab: "ready", label: "Ready", emptyText: "No job waits for a worker." },
@@ -30,10 +31,11 @@ export function makeTabs(name) {
   );
   const show = (shownState, queue, searches) => {
     const { query } = searches;
+    const isSearched = query !== "" && problemOf(query) === null;
     for (const [state, link] of links) {
       const { tab } = TABS[state];
       const search = searches.get(state);
-      const counts = [query !== "" && countMatches(search), state !== "done" && formatCount(queue[state])].filter(Boolean);
+      const counts = [isSearched && countMatches(search), state !== "done" && formatCount(queue[state])].filter(Boolean);
       setText(link.lastChild, counts.length === 0 ? "" : `(${counts.join(" of ")})`);
       link.setAttribute("href", queueHref(name, { tab, search: query }));
       link.toggleAttribute("data-matches", query !== "" && search?.jobs.length > 0);

@@ -12,14 +12,20 @@ export class ListScan {
   omissions = [];
   isNewestFirst;
   #queue;
+  #filter;
   #request;
 
   constructor({ queue, state, filter, total }) {
     this.total = total;
     this.#queue = queue;
+    this.#filter = filter;
     this.#request = { state, ...(Object.keys(filter).length > 0 && { filter }), limit: PAGE_MATCHES, cursor: "" };
     this.isNewestFirst = state === "dead";
     if (this.isNewestFirst) this.#request.order = "newest";
+  }
+
+  again() {
+    return new ListScan({ queue: this.#queue, state: this.#request.state, filter: this.#filter, total: this.total });
   }
 
   async next(signal) {

@@ -5,19 +5,27 @@ const OUTCOMES = ["succeeded", "dead", "cancelled", "purged", "duplicate", "lost
 /** A quoted string, which is left alone, or the place where a condition's path starts, as in `src/services/search/condition-parser.ts`. */
 const STRING_OR_PATH_START = /(?<=[.=<>~]\s*)"(?:[^"\\]|\\.)*"|((?:^|\sand\s|&&)\s*)(?=\.|\[\d+\])/gi;
 
+/** Returns why no job in any tab can match the query, or null if one can. */
+export function problemOf(query) {
+  const { terms, problem } = parseQuery(query);
+  const { outcome } = terms;
+  if (problem !== null || outcome === undefined || OUTCOMES.includes(outcome.toLowerCase())) return problem;
+  return `No job has the outcome "${outcome}". The outcomes are ${OUTCOMES.join(", ")}.`;
+}
+
 /** Returns the parameters for a list of jobs in that state, or null if none can match. A text also finds ids, which are headers. */
 export function listFilterOf(query, state) {
-  const { terms, conditions, text, problem } = parseQuery(query);
+  const { terms, conditions, text } = parseQuery(query);
   const { id, key, parent, outcome } = terms;
   const filter = withoutEmpty({ id, key, header: parent && `pico-parent=${parent}`, where: conditions, text });
   const hasOtherOutcome = outcome !== undefined && (state !== "dead" || outcome.toLowerCase() !== "dead");
-  return problem !== null || hasOtherOutcome ? null : filter;
+  return problemOf(query) !== null || hasOtherOutcome ? null : filter;
 }
 
 /** Like `listFilterOf`, for a search of finished jobs, whose records have the job's body in the member `body`. */
 export function finishedFilterOf(query) {
-  const { terms, conditions, text, problem } = parseQuery(query);
-  if (problem !== null) return null;
+  if (problemOf(query) !== null) return null;
+  const { terms, conditions, text } = parseQuery(query);
   const { key, ...members } = terms;
   const onMembers = Object.entries(members).map(([name, value]) => equals(name, name === "outcome" ? value.toLowerCase() : value));
   return withoutEmpty({ key, where: [...onMembers, ...conditions.map(onBody)], text });
@@ -31,12 +39,12 @@ function withoutEmpty(filter) {
   return Object.fromEntries(Object.entries(filter).filter(([, value]) => value?.length > 0));
 }
 
-/** Returns how a query with several parts is read, advice on one that may not mean what it seems to, or "". */
+/** Returns a query's problem, how one with several parts is read, advice on one that may not mean what it seems to, or "". */
 export function hintFor(query) {
-  const { terms, conditions, text, problem } = parseQuery(query);
+  const problem = problemOf(query);
   if (problem !== null) return problem;
+  const { terms, conditions, text } = parseQuery(query);
   const outcome = terms.outcome?.toLowerCase();
-  if (outcome !== undefined && !OUTCOMES.includes(outcome)) return `The outcomes are ${OUTCOMES.join(", ")}.`;
   const parts = [...Object.entries(terms).map(([name, value]) => `the ${name} "${value}"`), ...conditions];
   if (text !== "") parts.push(`the text "${text}"`);
   const sentences = [];

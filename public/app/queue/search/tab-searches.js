@@ -7,7 +7,7 @@ import { finishedFilterOf, listFilterOf } from "./query.js";
 /** How far a tab that is not shown is searched, for the count in its label. The steps through finished jobs start small. */
 const PREVIEW_STEPS = { dead: 1, leased: 1, delayed: 1, ready: 1, done: 5 };
 const PREVIEW_MATCHES = 25;
-const EMPTY_SCAN = { isDone: true, scanned: 0, total: 0, omissions: [] };
+const EMPTY_SCAN = { isDone: true, scanned: 0, total: 0, omissions: [], again: () => EMPTY_SCAN };
 
 export class TabSearches {
   query;

@@ -1,0 +1,47 @@
+/** A panel that sums up some of a queue's numeric settings, and the dialog that changes them. */
+import { REQUESTS } from "../../auth/permissions.js";
+import { openDialog } from "../../dialogs.js";
+import { element, field, setText } from "../../dom.js";
+import { typedCount } from "../../typed-values.js";
+import { actionButton } from "../action-button.js";
+import { updateQueue } from "../api.js";
+
+/** A field for a setting that counts. If it is left empty, there is no limit. */
+export function countField(setting, label, hint = null) {
+  const makeInput = (value) => element("input", { type: "text", inputmode: "numeric", placeholder: "no limit", value });
+  const read = (input) => {
+    const count = typedCount(input);
+    if (count === 0) throw new Error(`${label}: enter at least 1, or nothing for no limit.`);
+    return count;
+  };
+  return { setting, label, hint, makeInput, read };
+}
+
+/** A field in seconds, for a setting in milliseconds. `range` has its `min`, and perhaps a `max`, in seconds. */
+export function secondsField(setting, label, range, hint = null) {
+  const makeInput = (ms) => element("input", { type: "number", step: "any", required: true, value: ms / 1000, ...range });
+  return { setting, label, hint, makeInput, read: (input) => Math.round(1000 * input.valueAsNumber) };
+}
+
+/** `refresh` reloads the queue. `describe` and `fieldsOf` take the queue's description. Returns `{ node, show(queue) }`. */
+export function makeNumberPanel(name, refresh, { title, buttonLabel, dialogTitle, describe, fieldsOf }) {
+  let shown = null;
+  const open = () => {
+    const fields = fieldsOf(shown).map((each) => ({ ...each, input: each.makeInput(shown[each.setting]) }));
+    const submit = async ({ isChanged }) => {
+      const changes = fields.filter(({ input }) => isChanged(input)).map(({ setting, read, input }) => [setting, read(input)]);
+      if (changes.length > 0) await updateQueue(name, Object.fromEntries(changes));
+      await refresh();
+    };
+    const content = fields.map(({ label, input, hint }) => field(label, input, hint));
+    openDialog({ title: dialogTitle, content, submitLabel: "Save", submit });
+  };
+  const summary = element("p");
+  const buttons = element("div", { class: "acts panel-buttons", hidden: true }, actionButton(buttonLabel, REQUESTS.changeQueue, open));
+  const show = (queue) => {
+    shown = queue;
+    buttons.hidden = false;
+    setText(summary, describe(queue));
+  };
+  return { node: element("section", { class: "panel" }, element("h2", {}, title), buttons, summary), show };
+}
