@@ -40,7 +40,10 @@ export function toRecord({ body, groupId, attributes }: MessageContent, texts: R
   const headers = attributes.map(({ name, value }): RecordHeader => ({ name: RESERVED.test(name) ? ESCAPE_PREFIX + name : name, value }));
   const types = attributes.filter(({ type }) => type !== "String").map(({ name, type }) => [name, type]);
   if (types.length > 0) headers.push(textHeader(SQS_HEADERS.types, JSON.stringify(Object.fromEntries(types))));
-  for (const [name, text] of Object.entries(texts)) if (text !== null) headers.push(textHeader(name, text));
+  for (const name in texts) {
+    const text = texts[name] ?? null;
+    if (text !== null) headers.push(textHeader(name, text));
+  }
   return { key: groupId === null ? null : Buffer.from(groupId), headers, body };
 }
 
@@ -50,7 +53,8 @@ export function textHeader(name: string, text: string): RecordHeader {
 
 /** Returns the body as SQS carries it, and the attributes. Headers that cannot be attributes are left out. */
 export function fromRecord(record: NewRecord): { readonly body: string; readonly attributes: readonly Attribute[] } {
-  const types = tryParseBoundedJson(headerText(record, SQS_HEADERS.types) ?? "{}");
+  const typesText = headerText(record, SQS_HEADERS.types);
+  const types = typesText === null ? null : tryParseBoundedJson(typesText);
   const attributes = new Map<string, Attribute>();
   for (const { name: header, value } of record.headers) {
     const name = header.startsWith(ESCAPE_PREFIX) ? header.slice(ESCAPE_PREFIX.length) : header;

@@ -5,6 +5,9 @@
 
 export const SIGV4_ALGORITHM = "AWS4-HMAC-SHA256";
 
+/** Any run of white space but a single space, which most values would otherwise be copied for. */
+const EXTRA_SPACE = /\s{2,}|[^\S ]/g;
+
 type Pair = readonly [name: string, value: string];
 
 /** The parts of a request that its signature covers. */
@@ -30,9 +33,9 @@ export function deriveSigningKey(secretAccessKey: string, scope: string): Uint8A
 
 export function signatureOf(signingKey: Uint8Array, { method, path, query, headers, bodySha256, time, scope }: SignedParts): Uint8Array {
   let headerLines = "";
-  for (const [name, value] of headers) headerLines += `${name}:${value.trim().replace(/\s+/g, " ")}\n`;
+  for (const [name, value] of headers) headerLines += `${name}:${value.trim().replace(EXTRA_SPACE, " ")}\n`;
   const canonicalRequest = `${method}\n${path}\n${query}\n${headerLines}\n${signedHeadersOf(headers)}\n${bodySha256}`;
-  return hmac(signingKey, `${SIGV4_ALGORITHM}\n${time}\n${scope}\n${Bun.CryptoHasher.hash("sha256", canonicalRequest, "hex")}`);
+  return hmac(signingKey, `${SIGV4_ALGORITHM}\n${time}\n${scope}\n${Bun.SHA256.hash(canonicalRequest, "hex")}`);
 }
 
 /** Returns the value of `SignedHeaders`. */

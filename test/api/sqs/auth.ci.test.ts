@@ -63,6 +63,17 @@ describe("a signature", () => {
     );
   });
 
+  test("is checked again although the same client has just been accepted", async () => {
+    const headers = await root.headersOf("ListQueues", "{}");
+    const withValue = (value: string) => ({ ...headers, authorization: headers.authorization?.replace(/\w+$/, value) ?? "" });
+    expect(await send(headers, "{}")).toBeNull();
+    expect(await send(withValue("0".repeat(64)), "{}")).toBe("SignatureDoesNotMatch");
+    for (const value of ["z".repeat(64), "0".repeat(63), "0".repeat(65)]) {
+      expect(await send(withValue(value), "{}")).toBe("IncompleteSignature");
+    }
+    expect(await send({ ...headers, "x-amz-date": "20200101T000000Z" }, "{}")).toBe("IncompleteSignature");
+  });
+
   test.each([-16, 16])("made %d minutes from now is rejected", async (minutes) => {
     expect(await send(await root.headersOf("ListQueues", "{}", new Date(Date.now() + minutes * 60_000)), "{}")).toBe("RequestExpired");
   });

@@ -4,16 +4,17 @@ import type { Clock } from "../../../lib/clock.ts";
 import { deriveSigningKey } from "../../../lib/encoding/sigv4.ts";
 import type { Authenticator } from "../../../services/auth/authenticator.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { SQS_AUDIENCE, sqsKeysOf, tokenIdOf } from "../../../services/auth/sqs-keys.ts";
+import { SQS_AUDIENCE, sqsKeysOf } from "../../../services/auth/sqs-keys.ts";
 import type { Exchange } from "../../http/server/exchange.ts";
 import { SqsError } from "../wire/errors.ts";
-import { isSignedWith, readSignature } from "../wire/signature.ts";
+import { isSignedWith, SignatureReader } from "../wire/signature.ts";
 
 const KEYS_REMEDY = "Get the keys of a token with pico auth sqs-keys.";
 
 export class SignatureAuthenticator {
   /** The signing key that last verified a request. Deriving one takes five HMACs, and it changes once a day. */
   readonly #signingKeys = new WeakMap<Grant, { readonly scope: string; readonly key: Uint8Array }>();
+  readonly #reader = new SignatureReader();
 
   constructor(
     private readonly authenticator: Authenticator,
@@ -27,18 +28,17 @@ export class SignatureAuthenticator {
       const problem = "SQS requests must be signed, and take no bearer token, whether of this cluster or of an OpenID Connect provider.";
       throw new SqsError("IncompleteSignature", `${problem} ${KEYS_REMEDY}`);
     }
-    const signature = readSignature(exchange, this.clock.nowMs());
+    const signature = this.#reader.read(exchange, this.clock.nowMs());
     if (signature === null) {
       const anonymous = authenticator.anonymous(SQS_AUDIENCE);
       if (anonymous !== null) return anonymous;
       throw new SqsError("MissingAuthenticationToken", `This server requires signed requests. ${KEYS_REMEDY}`);
     }
-    const id = tokenIdOf(signature.accessKeyId);
-    const grant = id === null ? null : await authenticator.unverifiedGrantOf(id);
+    const { tokenId, scope } = signature.signer;
+    const grant = tokenId === null ? null : await authenticator.unverifiedGrantOf(tokenId);
     if (grant === null || grant.token === null) {
       throw new SqsError("InvalidClientTokenId", `The access key is unknown, or its token is revoked or expired. ${KEYS_REMEDY}`);
     }
-    const { scope } = signature;
     const known = this.#signingKeys.get(grant);
     const key =
       known?.scope === scope ? known.key : deriveSigningKey(sqsKeysOf(authenticator.clusterSecret, grant.token).secretAccessKey, scope);

@@ -11,6 +11,8 @@ import { type Protocol, REQUEST_ID_HEADER } from "./protocol.ts";
 export const TARGET_HEADER = "x-amz-target";
 const TARGET_PREFIX = "AmazonSQS.";
 const CONTENT_TYPE = "application/x-amz-json-1.0";
+/** Each response gets a copy, which costs less than converting an object. */
+const SUCCESS_HEADERS = new Headers({ "content-type": CONTENT_TYPE });
 /** A full batch, with ten attributes on each message, has about 700. */
 const VALUES_MAX = 10_000;
 
@@ -29,7 +31,9 @@ export const JSON_PROTOCOL: Protocol = {
   },
 
   success(_action, output, requestId) {
-    return new Response(JSON.stringify(output ?? {}), { headers: { "content-type": CONTENT_TYPE, [REQUEST_ID_HEADER]: requestId } });
+    const response = new Response(output === null ? "{}" : JSON.stringify(output), { headers: SUCCESS_HEADERS });
+    response.headers.set(REQUEST_ID_HEADER, requestId);
+    return response;
   },
 
   failure({ jsonType, code, fault, message, status }, requestId) {
