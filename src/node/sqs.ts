@@ -5,6 +5,7 @@ import type { ProtocolContext } from "../api/http/pipeline/context.ts";
 import { originPolicyOf } from "../api/http/pipeline/origin-check.ts";
 import type { HttpListener } from "../api/http/server/listener.ts";
 import type { SqsContext } from "../api/sqs/call.ts";
+import { MergedCalls } from "../api/sqs/merged-calls.ts";
 import { createSqsListener } from "../api/sqs/server/listener.ts";
 import type { SqsStats } from "../api/sqs/server/stats.ts";
 import { WAITERS_MAX } from "../domain/limits.ts";
@@ -31,6 +32,8 @@ export function buildSqsListener(core: NodeCore, http: ProtocolContext, requestB
     metadata,
     recentSettings: new LruMap(budgets.sqsSettingsCacheBytes),
     recentSends: new LruMap(CACHED_SENDS_MAX),
+    sends: new MergedCalls((service, queue, records) => service.send(queue, records)),
+    deletes: new MergedCalls((service, queue, ack) => service.settle(queue, { ack, acceptsOldReceipts: true })),
   };
   const authenticator = http.access === "auth_off" ? null : http.access.authenticator;
   const policy = originPolicyOf(http);

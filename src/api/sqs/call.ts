@@ -19,6 +19,7 @@ import { callerOf } from "../http/access/audit.ts";
 import type { LiveReads } from "../http/live/live-reads.ts";
 import { type Exchange, reachedAt } from "../http/server/exchange.ts";
 import { isQueueName, nameInUrl, queueArn, queueUrl, REGION_DEFAULT } from "./addresses.ts";
+import type { MergedCalls } from "./merged-calls.ts";
 import { missingParameter, queueDoesNotExist } from "./wire/errors.ts";
 import type { Input } from "./wire/input.ts";
 import type { Output } from "./wire/protocol.ts";
@@ -48,6 +49,9 @@ export interface SqsContext {
   readonly recentSettings: LruMap<string, { readonly info: QueueInfo; readonly readAtMs: number }>;
   /** The messages that this node has sent to FIFO queues, by the id of the queue and the one that they are deduplicated by. */
   readonly recentSends: LruMap<string, RecentSend>;
+  readonly sends: MergedCalls<NewRecord, Sent>;
+  /** The items are receipts, and the result has those that were stale. */
+  readonly deletes: MergedCalls<string, readonly string[]>;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -134,8 +138,15 @@ export class Call {
     return info === null ? null : { ...info, name, storedName, isFifo: isFifoQueue(name, info.settings) };
   }
 
-  send(storedName: string, records: readonly NewRecord[]): Promise<Sent> {
-    return this.queues.send(storedName, stampSubject(records, this.grant?.subject ?? null));
+  /** Resolves with the offset of the first record. */
+  async send(queue: Queue, records: readonly NewRecord[]): Promise<number> {
+    const { metadata, sends } = this.context;
+    const stamped = stampSubject(records, this.grant?.subject ?? null);
+    // A topic spreads an append over its partitions, so the offsets of a merged one would not be known.
+    const isTopic = metadata.view.topics.byName(queue.settings.source) !== null;
+    if (isTopic) return (await this.queues.send(queue.storedName, stamped)).offset;
+    const { result, position } = await sends.run(this, queue, stamped);
+    return result.offset + position;
   }
 
   /** Like `send`, for records that a move task has read from a queue. No other queue of the same source runs them. */

@@ -144,6 +144,19 @@ describe("a FIFO queue", () => {
     expect(await queue.receive()).toMatchObject([{ MessageId, Body: "b" }]);
   });
 
+  test("gives each of many concurrent sends and deletes its own result", async () => {
+    const queue = await client.createQueue("concurrent.fifo");
+    const bodies = Array.from({ length: 10 }, (_, at) => `body-${at}`);
+    const sent = await Promise.all(bodies.map((body) => queue.send(body, inGroup(body, body))));
+    const messages = (await queue.receive()).toSorted((left, right) => left.Body.localeCompare(right.Body));
+    expect(messages).toMatchObject(sent.map(({ MessageId, SequenceNumber }) => ({ MessageId, Attributes: { SequenceNumber } })));
+    await change(queue, messages[3], 0);
+    expect(await queue.receiveBodies()).toEqual(["body-3"]);
+    const deleted = await Promise.all(messages.map(({ ReceiptHandle }) => queue.attempt("DeleteMessage", { ReceiptHandle })));
+    expect(deleted.map(({ code }) => code)).toEqual(bodies.map((body) => (body === "body-3" ? "InvalidParameterValue" : null)));
+    expect(await queue.counts()).toEqual([0, 1, 0]);
+  });
+
   test("responds to a duplicate as it did to the original", async () => {
     const queue = await client.createQueue("retried.fifo");
     const original = await queue.send("a", inGroup("g", "1"));

@@ -57,7 +57,7 @@ async function send(call: Call, queue: Queue, given: readonly Outcome<NewMessage
   const messages = given.map((message) => (isSuccess(message) && message.sizeBytes > bytesMax ? tooLong(bytesMax) : message));
   const nowMs = Math.floor(call.context.metadata.databaseNowMs());
   const records = messages.filter(isSuccess).map((message) => recordOf(queue, message, traceOf(call), nowMs));
-  let offset = records.length === 0 ? 0 : (await call.send(queue.storedName, records)).offset;
+  let offset = records.length === 0 ? 0 : await call.send(queue, records);
   return messages.map((message) => {
     if (!isSuccess(message)) return message;
     const original = queue.isFifo ? originalOf(call, queue, message, { id: message.id, offset: offset++, sentAtMs: nowMs }) : null;

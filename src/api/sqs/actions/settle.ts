@@ -12,7 +12,7 @@ type Settle = (call: Call, queue: Queue, entries: readonly Input[]) => Promise<O
 const deleteAll: Settle = async (call, queue, entries) => {
   const receipts = entries.map((entry) => outcomeOf(() => readReceipt(queue, entry)));
   const ack = receipts.filter(isSuccess);
-  const stale = ack.length === 0 ? [] : await call.queues.settle(queue.storedName, { ack, acceptsOldReceipts: true });
+  const stale = ack.length === 0 ? [] : (await call.context.deletes.run(call, queue, ack)).result;
   return receipts.map((receipt) => {
     if (!isSuccess(receipt)) return receipt;
     return queue.settings.ordered && stale.includes(receipt)

@@ -23,6 +23,7 @@ import { JSON_PROTOCOL, TARGET_HEADER } from "../wire/json-protocol.ts";
 import { type Protocol, REQUEST_ID_HEADER } from "../wire/protocol.ts";
 import { QUERY_PROTOCOL } from "../wire/query-protocol.ts";
 import { SignatureAuthenticator } from "./authentication.ts";
+import { gatherRequests } from "./gathering.ts";
 import { type SqsStats, UNKNOWN_ACTION } from "./stats.ts";
 
 /** Escaping can triple the size of a message, and base64 adds a third to that. */
@@ -44,7 +45,7 @@ export interface SqsListenerDeps extends Pick<PipelineDeps, "policy" | "startGat
 export function createSqsListener(deps: SqsListenerDeps): HttpListener {
   const { clock, log } = deps.context;
   const pipeline = new Pipeline(new SqsProtocol(deps), { ...deps, clock });
-  return createHttpListener({ clock }, pipeline.handle, (error) => {
+  return createHttpListener({ clock }, gatherRequests(clock, pipeline.handle), (error) => {
     log.error("request failed before it reached the protocol", { error });
     return JSON_PROTOCOL.failure(toSqsError(error), "");
   });
@@ -75,7 +76,7 @@ class SqsProtocol implements PipelineProtocol {
       // Every POST begins as an append, whose body would wait for a full upload backlog.
       if (exchange.headers[TARGET_HEADER]?.includes("SendMessage") === false) exchange.operation = "other";
       const grant = (await this.#signatures?.authenticate(exchange, () => this.#readBody(exchange))) ?? null;
-      const body = await this.#readBody(exchange);
+      const body = exchange.body ?? (await this.#readBody(exchange));
       grant?.checkValid();
       exchange.grant = grant;
       this.deps.bodies.assignToGrant(exchange);
