@@ -1,0 +1,91 @@
+/** The clients under Node, Bun and Python. Their tasks are in `../programs`. */
+import { median } from "../../lib/statistics.ts";
+import type { Runtime } from "../project.ts";
+import type { Cost, Row, Work } from "../row.ts";
+import type { Trial } from "../trial.ts";
+import { JOB, measureOnQueue } from "./floors.ts";
+
+const EVENT_COUNT = 100_000;
+const IMPORT_ROUNDS = 5;
+const BOTH = "client and server µs";
+
+/** The Kafka client of each runtime: its name, its program, and what to import. */
+const KAFKAJS = { name: "kafkajs", program: "with_kafkajs", module: "kafkajs", export: "Kafka" } as const;
+const CONFLUENT = { name: "confluent-kafka", program: "with_confluent", module: "confluent_kafka", export: "Producer" } as const;
+const PEERS = { Node: KAFKAJS, Bun: KAFKAJS, Python: CONFLUENT } as const;
+
+/** A job can have 1,000 steps. The workflow ends with ten sleeps, after each of which its steps are replayed. */
+const LONG_WORKFLOW = { unit: "step", size: 900, measure: BOTH } as const;
+const SLEEP = { sleepMs: 1 };
+
+const STEPS: Work = { name: "Bun: steps", size: 20_000, run: (trial) => measureOnQueue(trial, "Bun", "steps") };
+
+export const CLIENT_ROWS: readonly Row[] = [
+  ...(["Node", "Bun"] as const).flatMap((runtime) => [importRow(runtime), produceRow(runtime), consumeRow(runtime, "a group's records")]),
+  importRow("Python"),
+  { ...produceRow("Python"), requestsMax: 5, needs: "key=lambda" },
+  consumeRow("Python", "a topic's records"),
+  { name: "Node: jobs", unit: "job", size: 50_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Node", "jobs") },
+  { name: "Python: jobs", unit: "job", size: 10_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Python", "jobs") },
+  { name: "Bun: results", unit: "job", size: 10_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Bun", "results") },
+  { ...STEPS, unit: "step", measure: BOTH, floor: JOB },
+  {
+    name: "Bun: steps that fail once",
+    unit: "step",
+    size: 5000,
+    measure: BOTH,
+    floor: STEPS,
+    needs: "StepError",
+    run: (trial) => measureOnQueue(trial, "Bun", "retriedSteps"),
+  },
+  { name: "Node: a long workflow", ...LONG_WORKFLOW, floor: STEPS, run: (trial) => measureOnQueue(trial, "Node", "longWorkflow", SLEEP) },
+  {
+    name: "Python: a long workflow",
+    ...LONG_WORKFLOW,
+    floor: STEPS,
+    run: (trial) => measureOnQueue(trial, "Python", "long_workflow", SLEEP),
+  },
+];
+
+function importRow(runtime: Runtime): Row {
+  const peer = PEERS[runtime];
+  const [module, name] = runtime === "Python" ? ["picomq_client", "Client"] : ["picomq/client", "PicoClient"];
+  return {
+    name: `${runtime}: importing the client`,
+    unit: "import",
+    size: null,
+    measure: "client µs",
+    floor: { name: peer.name, size: null, run: (trial) => measureImport(trial, runtime, peer.module, peer.export) },
+    run: (trial) => measureImport(trial, runtime, module, name),
+  };
+}
+
+function produceRow(runtime: Runtime): Row {
+  const runWith = (program: string) => async (trial: Trial) => {
+    await trial.createTopic();
+    const cost = await trial.measureTask(runtime, program, "produce");
+    await trial.checkStored();
+    return cost;
+  };
+  const floor = { name: PEERS[runtime].name, size: EVENT_COUNT, run: runWith(PEERS[runtime].program) };
+  return { name: `${runtime}: keyed events`, unit: "event", size: EVENT_COUNT, measure: BOTH, floor, run: runWith("with_pico") };
+}
+
+function consumeRow(runtime: Runtime, title: string): Row {
+  const runWith = (program: string) => async (trial: Trial) => {
+    await trial.fillTopic();
+    return trial.measureTask(runtime, program, "consume");
+  };
+  const floor = { name: PEERS[runtime].name, size: EVENT_COUNT, run: runWith(PEERS[runtime].program) };
+  return { name: `${runtime}: ${title}`, unit: "event", size: EVENT_COUNT, measure: BOTH, floor, run: runWith("with_pico") };
+}
+
+/** The median leaves out the first import, which fills the runtime's caches. */
+async function measureImport({ project }: Trial, runtime: Runtime, module: string, name: string): Promise<Cost> {
+  const seconds: number[] = [];
+  for (let round = 0; round < IMPORT_ROUNDS; round++) {
+    await project.run([project.interpreterOf(runtime), `import_module.${runtime === "Python" ? "py" : "mjs"}`, module, name]);
+    seconds.push(Number(await project.outputLines()));
+  }
+  return { units: 1, clientSeconds: median(seconds), serverSeconds: 0, requests: 0 };
+}
