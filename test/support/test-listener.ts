@@ -54,6 +54,7 @@ export function testContext(
   return {
     service,
     topics: fakeService("topics", { find: () => null, lookUp: () => null, reviewChange: async () => NO_EFFECTS }),
+    retentionPreview: fakeService("retentionPreview", {}),
     search: fakeService("search", { decoderFor: () => null }),
     schemas: fakeService("schemas", { lookUpFor: () => async () => new Map() }),
     files: fakeService("files", { status: async () => null, columnsOf: () => [] }),

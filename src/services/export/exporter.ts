@@ -28,7 +28,7 @@ import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
 import type { StreamInfo, StreamService } from "../streams/stream-service.ts";
 import { FileWriter, type FileWriterDeps, Superseded, type WrittenFile } from "./file-writer.ts";
 import { readFinalTail, readForExport } from "./final-records.ts";
-import { dayEndMs } from "./formats/paths.ts";
+import { fileDueAtMs } from "./formats/paths.ts";
 import { isClaimNotice } from "./root-guard.ts";
 
 const LOOP_INTERVAL_MS = 1000;
@@ -223,7 +223,7 @@ export class Exporter {
 
   #isDue({ files }: ExportedStream, { sample, tail }: Watch): boolean {
     if (sample === null) return false;
-    const closeAtMs = Math.min(sample.timestampMs + files.intervalMs, dayEndMs(sample.timestampMs));
+    const closeAtMs = fileDueAtMs(sample.timestampMs, files.intervalMs);
     return this.deps.metadata.databaseNowMs() >= closeAtMs || (tail - sample.offset) * sample.bytesPerRecord >= this.#writer.fileBytes;
   }
 

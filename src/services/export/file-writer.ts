@@ -43,7 +43,7 @@ import type { ColumnMarks } from "./formats/column-marks.ts";
 import type { EncodingPriority } from "./formats/encoding-priority.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
 import { holdsSameRecords } from "./formats/file-records.ts";
-import { dayEndMs, filePath, IDENTITY_DIGITS } from "./formats/paths.ts";
+import { dayEndMs, filePath, fileSource } from "./formats/paths.ts";
 import { dataFileKey } from "./iceberg/table-paths.ts";
 import type { MarkRecorder } from "./notes/stored-marks.ts";
 import { findTable } from "./table-lookup.ts";
@@ -157,7 +157,7 @@ export class FileWriter {
   #keyOf(entry: StreamEntry, { format, from, firstTimestampMs }: FileRange): string {
     const { metadata, store, random } = this.deps;
     if (format !== "iceberg") {
-      const source = `${metadata.clusterIdentity.slice(0, IDENTITY_DIGITS)}-${entry.streamId}`;
+      const source = fileSource(metadata.clusterIdentity, entry.streamId);
       const prefixed = format === "jsonl" ? [] : this.#prefixedOf(entry);
       return filePath({ streamName: this.#nameOf(entry), source, firstOffset: from, firstTimestampMs, format, prefixed });
     }

@@ -47,6 +47,8 @@ export interface StoredPayload {
 }
 
 export interface PayloadService {
+  /** What precedes a payload's path in its object key. */
+  readonly keyPrefix: string;
   /** Throws `not_found`, `gone` or `closed`, and `unavailable` while a node runs a version without payloads. */
   reserve(request: ReserveRequest): Promise<Reservation>;
   /** Resolves once the bytes are durable. Throws `invalid_ticket`, `expired_ticket`, `payload_exists` or `payload_mismatch`. */

@@ -17,7 +17,7 @@ import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { isRetiredName } from "../../metadata/state/final-export.ts";
-import { type PayloadName, parsePayloadPath, payloadKey, payloadPath } from "../../metadata/state/payload-key.ts";
+import { type PayloadName, parsePayloadPath, payloadKey, payloadPath, payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import { periodAt, TICKET_VALID_MS } from "../../metadata/state/payload-scope.ts";
 import { expiredTicket } from "../streams/sessions/payload-rule.ts";
 import { gone, notFound } from "../streams/stream-service.ts";
@@ -71,6 +71,10 @@ export class Payloads implements PayloadService {
   constructor(deps: PayloadsDeps) {
     this.#deps = deps;
     this.#uploadCheck = new UploadCheck(deps.store);
+  }
+
+  get keyPrefix(): string {
+    return payloadsPrefix(this.#deps.clusterId);
   }
 
   get stats(): PayloadStats {

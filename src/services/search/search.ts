@@ -32,6 +32,7 @@ import {
   compileOmissionTest,
   listOmissions,
   OMISSION_REASONS,
+  type Omission,
   type OmissionCounts,
   type OmissionReason,
 } from "./omissions.ts";
@@ -57,7 +58,7 @@ export interface SearchDeps extends OwnerCallsDeps {
   readonly work: WorkQueue;
 }
 
-interface SearchRequest {
+export interface SearchRequest {
   readonly terms: FilterTerms;
   readonly segmentId: number | undefined;
   readonly sinceMs: number | null;
@@ -68,9 +69,24 @@ interface SearchRequest {
   readonly hidesErrors?: boolean;
 }
 
-type Match = { readonly segmentId?: number; readonly record: StoredRecord };
+export type Match = { readonly segmentId?: number; readonly record: StoredRecord };
 /** `offset` and `end` are those of the `SearchState`. */
 type ScanRequest = SearchRequest & { readonly offset: number; readonly end: number; readonly bytesMax: number };
+
+export interface FoundMatches {
+  readonly matches: readonly Match[];
+  readonly matchBytes: number;
+  readonly contentType: string;
+  readonly decoder: RecordDecoder;
+  readonly progress: {
+    readonly searched: number;
+    readonly total: number;
+    readonly skipped: number;
+    readonly omissions: Omission[];
+    /** The cursor that continues the search, or null at its end. */
+    readonly next: string | null;
+  };
+}
 
 interface Scan {
   readonly matches: Match[];
@@ -93,7 +109,7 @@ export class Search {
   }
 
   /** Charges `account` for the records that do not match. The others are charged with the response. */
-  async find(name: string, request: SearchRequest, account: Account | undefined, signal: AbortSignal) {
+  async find(name: string, request: SearchRequest, account: Account | undefined, signal: AbortSignal): Promise<FoundMatches> {
     const { clock, cluster, metadata } = this.deps;
     const { terms, segmentId, matchesMax, cursor } = request;
     compileFilter(terms);
@@ -112,7 +128,7 @@ export class Search {
       const total = next === null ? searched : Math.max(state.total, searched);
       const omissions = listOmissions(state.omissions, terms.isOfJobs ? JOB_BODY_EXPLANATIONS : {});
       const progress = { searched, total, skipped, omissions, next };
-      return { matches, matchBytes, decoder: this.#decoderOf(first), progress };
+      return { matches, matchBytes, contentType: first.settings.contentType, decoder: this.#decoderOf(first), progress };
     };
     const bytesMax = Math.min(PAGE_BYTES, account?.lowest("readBytesPerSec") ?? PAGE_BYTES);
     const deadlineMs = clock.monotonicMs() + REQUEST_MS;
@@ -129,6 +145,8 @@ export class Search {
         if (mustPause) return result(encodeCursor(state));
         const part = { ...request, offset: state.offset, end: state.end, bytesMax, matchesMax: matchesMax - matches.length };
         const scan = (await this.#scanAtOwner(streamId, part, signal))?.result;
+        // A segment is removed once it has no records, but the end of the whole stream must not pass for the end of the search.
+        if (scan === undefined && !cluster.exists(name)) throw notFound(name);
         if (scan === undefined) break;
         state.offset = scan.next;
         state.end = scan.end;

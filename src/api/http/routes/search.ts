@@ -3,6 +3,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
+import type { SearchRequest } from "../../../services/search/search.ts";
 import { hidesEndedJobErrors } from "../../../services/streams/ended-job-errors.ts";
 import { OneOf } from "../../../wire/schemas/parts.ts";
 import { PicoRecord } from "../../../wire/schemas/records.ts";
@@ -12,8 +13,9 @@ import { decodedChunks } from "../codec/large-records.ts";
 import { parseTimeParameter } from "../pipeline/relative-position.ts";
 import { respondInPieces } from "../server/large-body.ts";
 import { NO_STORE } from "../server/response.ts";
+import type { Call } from "./framework/call.ts";
 import { failure, invalid, NOT_FOUND } from "./framework/operation-spec.ts";
-import { STREAM_NAME } from "./framework/parameters.ts";
+import { type QueryValues, STREAM_NAME } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 import { Omission, SEARCH_FILTERS } from "./framework/search-filters.ts";
 
@@ -28,6 +30,20 @@ const SearchPage = t.Object({
   records: t.Array(PicoRecord, { description: "The matches, as in a read with `decode=text`." }),
 });
 
+export const SEARCH_QUERY = {
+  ...SEARCH_FILTERS,
+  of: {
+    description: "For a stream of finished jobs: also counts the jobs whose own body `text` or a condition on `.body` cannot read.",
+    schema: OneOf(["jobs"], "What the records are"),
+  },
+  since: { description: "Only records from this time on, in RFC 3339, as a date in UTC or in Unix milliseconds.", schema: t.String() },
+  until: { description: "Only records before this time.", schema: t.String() },
+  partition: { description: "Only this partition.", schema: t.Integer({ minimum: 0 }) },
+  segment: { description: "Only this segment.", schema: t.Integer({ minimum: 0 }) },
+  count: { description: "The most matches in this response, 1,000 by default.", schema: t.Integer({ minimum: 1, maximum: 5000 }) },
+  cursor: { description: "The `next` of the previous response.", schema: t.String() },
+};
+
 const search = routeOf(FAMILY)({
   method: "GET",
   path: "/_sys/search/{name}",
@@ -35,19 +51,7 @@ const search = routeOf(FAMILY)({
   traffic: "read",
   summary: "Search a stream or topic",
   description: "Searches for a moment, and returns the records that match all filters. Repeat it with `cursor`. Any node can respond.",
-  query: {
-    ...SEARCH_FILTERS,
-    of: {
-      description: "For a stream of finished jobs: also counts the jobs whose own body `text` or a condition on `.body` cannot read.",
-      schema: OneOf(["jobs"], "What the records are"),
-    },
-    since: { description: "Only records from this time on, in RFC 3339, as a date in UTC or in Unix milliseconds.", schema: t.String() },
-    until: { description: "Only records before this time.", schema: t.String() },
-    partition: { description: "Only this partition.", schema: t.Integer({ minimum: 0 }) },
-    segment: { description: "Only this segment.", schema: t.Integer({ minimum: 0 }) },
-    count: { description: "The most matches in this response, 1,000 by default.", schema: t.Integer({ minimum: 1, maximum: 5000 }) },
-    cursor: { description: "The `next` of the previous response.", schema: t.String() },
-  },
+  query: SEARCH_QUERY,
   responses: {
     200: {
       description: "Progress and matches",
@@ -58,15 +62,9 @@ const search = routeOf(FAMILY)({
     404: NOT_FOUND,
     409: failure("The stream was deleted and created again", "conflict", "/orders/live was replaced during the search; start again"),
   },
-  async handle({ protocol, context, exchange, params, query }) {
-    const { key, text, header = [], where = [], of, since, until, partition, segment = partition, count = 1000, cursor } = query();
-    const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
-    const untilMs = until === undefined ? null : parseTimeParameter("until", until);
-    const terms = { key, text, header, where, isOfJobs: of === "jobs" };
-    const hidesErrors = isJobOutputName(params.name)
-      ? await context.queues.authorizedBy(exchange.grant).hidesErrors(params.name)
-      : hidesEndedJobErrors(exchange.grant, params.name);
-    const request = { terms, segmentId: segment, sinceMs, untilMs, matchesMax: count, cursor, hidesErrors };
+  async handle(call) {
+    const { protocol, context, exchange, params } = call;
+    const request = await readSearchRequest(call, call.query());
     const found = await context.search.find(params.name, request, exchange.grant?.account, exchange.request.signal);
     await found.decoder.load(found.matches.map(({ record }) => record));
     function* chunks(): Chunks {
@@ -82,3 +80,17 @@ const search = routeOf(FAMILY)({
 });
 
 export const SEARCH_ROUTES: RouteFamily = { ...FAMILY, routes: [search] };
+
+export async function readSearchRequest(
+  { context, exchange, params }: Call<{ readonly name: string }>,
+  query: QueryValues<typeof SEARCH_QUERY>,
+): Promise<SearchRequest> {
+  const { key, text, header = [], where = [], of, since, until, partition, segment = partition, count = 1000, cursor } = query;
+  const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
+  const untilMs = until === undefined ? null : parseTimeParameter("until", until);
+  const terms = { key, text, header, where, isOfJobs: of === "jobs" };
+  const hidesErrors = isJobOutputName(params.name)
+    ? await context.queues.authorizedBy(exchange.grant).hidesErrors(params.name)
+    : hidesEndedJobErrors(exchange.grant, params.name);
+  return { terms, segmentId: segment, sinceMs, untilMs, matchesMax: count, cursor, hidesErrors };
+}

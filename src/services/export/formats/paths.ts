@@ -36,6 +36,11 @@ export function filePath({ streamName, source, firstOffset, firstTimestampMs, fo
   return `${streamDirectory(streamName)}/${day}/${name}.${format}`;
 }
 
+/** Returns the `source` of the files that the server writes for a stream or a topic's segment. */
+export function fileSource(clusterIdentity: string, streamId: number): string {
+  return `${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${streamId}`;
+}
+
 /** Returns the standard names that have the prefix in the Parquet file with this `filePath`, or null for any other path. */
 export function prefixedInFile(path: string): string[] | null {
   const [, day = "", name = ""] = path.split("/");
@@ -55,6 +60,11 @@ export function dateOf(timestampMs: number): string {
 /** Returns the next midnight UTC. A file holds only records before that time. */
 export function dayEndMs(timestampMs: number): number {
   return (Math.floor(timestampMs / DAY_MS) + 1) * DAY_MS;
+}
+
+/** Returns when a file that begins with a record of this time ends, unless it is full before. */
+export function fileDueAtMs(firstTimestampMs: number, intervalMs: number): number {
+  return Math.min(firstTimestampMs + intervalMs, dayEndMs(firstTimestampMs));
 }
 
 /**
