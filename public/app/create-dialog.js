@@ -6,6 +6,7 @@ import { streamHref } from "./routes.js";
 import { makeSettingsForm, readSettings } from "./settings/form.js";
 import { createStream, PARTITIONS_MAX, SEGMENTS_MAX } from "./streams-api.js";
 import { changeConfig } from "./topic/api.js";
+import { typedText } from "./typed-values.js";
 
 const TYPES = ["application/json", "text/plain", "application/octet-stream", "application/x-ndjson"];
 const UNITS = [
@@ -51,7 +52,7 @@ export function openCreateDialog(prefix, navigate) {
     // The radio button's own input event came before the fields were replaced.
     slot.dispatchEvent(new Event("input", { bubbles: true }));
   });
-  const fullName = () => (name.value.startsWith("/") ? name.value : `/${name.value}`);
+  const fullName = () => typedText(name).replace(/^\/?/, "/");
   let createdName = null;
   openDialog({
     title: "Create a stream",

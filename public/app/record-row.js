@@ -55,7 +55,7 @@ function fillBody(container, record, { name, segment, mode, size }) {
     record.segment === undefined ? null : ["Segment", element("a", { href: streamHref(name, { segment }) }, String(segment))],
     ["Offset", element("a", { href: streamHref(name, { segment, from: record.seq }) }, String(record.seq))],
     ["Time", formatInstant(record.timestamp)],
-    record.event_time === undefined ? null : ["Event time", formatInstant(record.event_time)],
+    record.event_time === undefined ? null : ["Event time", formatEventTime(record.event_time)],
     ["Size", formatBytes(size)],
     keyOf(record) === null ? null : ["Key", keyOf(record)],
     ...(record.headers ?? []).map((header) => [header.name, headerValue(header)]),
@@ -85,6 +85,11 @@ function fillBody(container, record, { name, segment, mode, size }) {
       }),
     ),
   );
+}
+
+/** Unlike the node's own times, a sender's may be 1970 or earlier. */
+function formatEventTime(ms) {
+  return ms > 0 ? formatInstant(ms) : new Date(ms).toISOString();
 }
 
 export function keyOf(record) {

@@ -5,6 +5,7 @@
  *   #/streams?prefix=/a/&search=b&cursor=…  list of streams; `flat=1` shows no folders, and `sort=-size` sorts any list
  *   #/streams/orders/1?view=live&from=100   one stream or topic; each part of its name is percent-encoded
  *   #/streams/orders?segment=3              one segment or partition of a topic
+ *   #/streams/orders?view=records&position=…   one page of a topic's records
  *   #/streams/orders?text=lyon&since=…      a search; it also takes `key`, `header` and `until`
  *   #/queues?prefix=a&cursor=…              list of work queues
  *   #/queues/emails                         one queue; its whole name is percent-encoded
@@ -103,7 +104,8 @@ export function parseRoute(hash) {
   if (name === null || hasDotSegment(name)) return { page: "unknown", path };
   const view = parameters.get("view");
   const [segment, from] = [parseOffset(parameters.get("segment")), parseOffset(parameters.get("from"))];
-  const route = { page: "stream", name, segment, view: STREAM_VIEWS.includes(view) ? view : null, from };
+  const position = parameters.get("position");
+  const route = { page: "stream", name, segment, view: STREAM_VIEWS.includes(view) ? view : null, from, ...(position && { position }) };
   if (!FILTER_PARAMETERS.some((parameter) => parameters.has(parameter))) return route;
   const filter = Object.fromEntries(FILTER_PARAMETERS.map((parameter) => [parameter, parameters.get(parameter) ?? ""]));
   return { ...route, filter };

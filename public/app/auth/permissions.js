@@ -26,6 +26,7 @@ export const REQUESTS = {
   deleteStream: `DELETE ${STREAM}`,
   changeStream: "PATCH /pico/_streams/{name}",
   unprotectStream: "PATCH /pico/_streams/{name} unprotect",
+  flushFiles: "POST /pico/_streams/{name}",
   reshapeTopic: "POST /pico/_sys/topics/{name}",
   listQueues: "GET /pico/_sys/queues",
   createQueue: `PUT ${QUEUE} create`,

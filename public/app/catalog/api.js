@@ -27,7 +27,10 @@ export async function readCatalog({ prefix, search, isFlat, cursor, sort }, sign
   }
 }
 
-/** Calls `onTotals` with a stream's or topic's `{ records, compacted, bytes }` now, and at every third poll. A failure leaves the last values. */
+/**
+ * Calls `onTotals` with a stream's or topic's `{ records, compacted, bytes }` now, at every third poll, and when the returned function is
+ * called. A failure leaves the last values.
+ */
 export function watchTotals(name, feed, signal, onTotals) {
   let pollCount = 0;
   let isBusy = false;
@@ -48,4 +51,5 @@ export function watchTotals(name, feed, signal, onTotals) {
     if (feed.link === "live" && pollCount % TOTALS_EVERY === 0) void refresh();
   }, signal);
   void refresh();
+  return refresh;
 }

@@ -13,6 +13,7 @@ import { makeListPager } from "../pages/list-pager.js";
 import { makeSortControls, sortItems } from "../pages/list-sort.js";
 import { makeNameSearch } from "../pages/name-search.js";
 import { streamHref, streamsHref } from "../routes.js";
+import { typedText } from "../typed-values.js";
 import { readCatalog } from "./api.js";
 import { makeCurlHelp } from "./curl-help.js";
 import { COLUMNS, catalogRow } from "./rows.js";
@@ -110,7 +111,7 @@ function openByNameForm(navigate) {
   const input = element("input", { type: "text", class: "mono", required: true, pattern: "(?!(.*/)?[.]{1,2}(/|$)).+" });
   const onsubmit = (event) => {
     event.preventDefault();
-    navigate(streamHref(input.value.replace(/^\/?/, "/")));
+    navigate(streamHref(typedText(input).replace(/^\/?/, "/")));
   };
   return element("form", { class: "go-form", onsubmit }, field("Stream name", input), element("button", { type: "submit" }, "Open"));
 }

@@ -8,6 +8,8 @@ import { isJsonText, isJsonType } from "../record-body.js";
 import { errorMessage, UnreachableError } from "../requests.js";
 import { streamHref } from "../routes.js";
 import { appendRecords } from "../streams-api.js";
+import { typedText } from "../typed-values.js";
+import { draftOf } from "./append-drafts.js";
 
 const LINES_MAX = 10_000;
 
@@ -27,22 +29,28 @@ export async function showAppendView(container, { name, stream, signal }) {
   const problem = element("p", { class: "form-problem", role: "alert" });
   const done = element("p", { class: "list-status", role: "status" });
   const note = element("p", { class: "hint" });
-  let mode = "one";
+  const draft = draftOf(name);
+  for (const [part, input] of Object.entries({ body, key, headers })) {
+    input.value = draft[part];
+    input.addEventListener("input", () => (draft[part] = input.value));
+  }
   let isSending = false;
   const keyHint =
     head.topicKind === null
-      ? "Stored with each record; the server does not interpret it"
+      ? head.isCompact
+        ? "Compaction keeps the latest record of each key"
+        : "Stored with each record"
       : "Records with the same key stay in order; without one they go to any segment";
   const form = element(
     "form",
     { class: "panel form-panel" },
-    choiceRow("What to append", INPUT_MODES, mode, (chosen) => {
-      mode = chosen;
+    choiceRow("What to append", INPUT_MODES, draft.mode, (chosen) => {
+      draft.mode = chosen;
       updateForm();
     }),
     field("Body", body),
     note,
-    field("Key (optional)", key, keyHint),
+    field("Key (optional)", key, `${keyHint}. Put a key in double quotes to keep spaces at its ends`),
     field("Headers (optional)", headers, "One per line, as name: value. Each record gets all of them"),
     problem,
     element("div", { class: "form-actions" }, button, done),
@@ -51,8 +59,10 @@ export async function showAppendView(container, { name, stream, signal }) {
   const isJson = isJsonType(head.contentType);
   const updateForm = () => {
     const isClosed = stream.head.isClosed;
+    // The append that has emptied the draft may be from an earlier visit to this tab.
+    if (draft.body === "") body.value = "";
     button.disabled = isClosed || isSending;
-    const hint = isClosed ? `The ${stream.noun} is closed: nothing can be appended.` : modeHint(mode, isJson, head.contentType);
+    const hint = isClosed ? `The ${stream.noun} is closed: nothing can be appended.` : modeHint(draft.mode, isJson, head.contentType);
     setText(note, button.ariaDisabled === null ? hint : button.title);
   };
   stream.listen(updateForm, signal);
@@ -63,7 +73,8 @@ export async function showAppendView(container, { name, stream, signal }) {
     if (button.disabled) return;
     setText(problem, "");
     setText(done, "");
-    const { records, message } = makeRecords({ text: body.value, key: key.value, headerText: headers.value, mode, isJson });
+    const text = body.value;
+    const { records, message } = makeRecords({ text, key: typedText(key), headerText: headers.value, mode: draft.mode, isJson });
     if (records === null) {
       setText(problem, message);
       body.focus();
@@ -79,7 +90,8 @@ export async function showAppendView(container, { name, stream, signal }) {
         from === null ? [] : [" at ", element("a", { href: streamHref(name, { segment, from }) }, `offset ${formatCount(from)}${part}`)];
       done.replaceChildren(`${count} durable`, ...where);
       showToast(`Appended ${count} to ${name}`);
-      body.value = "";
+      // The user may have begun the next record meanwhile.
+      if (draft.body === text) draft.body = "";
       await stream.refreshAll();
     } catch (error) {
       setText(

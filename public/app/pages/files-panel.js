@@ -3,10 +3,11 @@ import { session } from "../auth/session.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatDuration, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
-import { readConfig } from "../topic/api.js";
+import { readConfig, readWrittenFiles } from "../topic/api.js";
 import { makeCommandBox } from "./command-box.js";
 import { table as dataTable, definitionList, panel } from "./details-view.js";
 import { duckDbQuery } from "./duckdb-query.js";
+import { makeNextWrite } from "./next-write.js";
 import { makeSettingsPanel } from "./settings-panel.js";
 import { formatTableName, shellWord, tableQueries } from "./table-queries.js";
 
@@ -20,9 +21,11 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
   const columns = element("div");
   const notes = element("div", { class: "column-notes" });
   const query = element("div");
-  const root = panel("Files", [facts, problem, warning, columns, notes, query], "files-panel");
+  const nextWrite = makeNextWrite(name, () => refresh());
+  const root = panel("Files", [facts, problem, warning, columns, notes, nextWrite.node, query], "files-panel");
   const showSettings = makeSettingsPanel(container);
   let shown = null;
+  let written = null;
   let isPollingCluster = false;
   // The commands and queries are rebuilt separately, so that a selection survives a change of the lag.
   const showCommands = () => {
@@ -30,7 +33,7 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
     const address = feed.cluster?.advertisedAddress;
     const endpoint = address === undefined ? "URL" : shellWord(address);
     renderWhenChanged(notes, [columnNotes, endpoint], () => columnNotes.flatMap((note) => describeNote(note, endpoint)));
-    const queries = queriesOf(shown, feed);
+    const queries = queriesOf(shown, written, feed);
     renderWhenChanged(query, queries, () =>
       queries.flatMap(([engine, text]) => [element("p", { class: "hint" }, `Query in ${engine}`), makeCommandBox(text)]),
     );
@@ -41,13 +44,19 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
     if (filesStatus === undefined) return root.remove();
     renderWhenChanged(facts, config, () => [definitionList(properties(config))]);
     setText(problem, filesStatus.error === null ? "" : `The export is failing: ${filesStatus.error}`);
-    setText(warning, filesStatus.warning === undefined ? "" : `Note: ${filesStatus.warning}.`);
+    setText(
+      warning,
+      filesStatus.warning === undefined
+        ? ""
+        : `Note: ${filesStatus.warning.replace("the contentType setting", "the content type in Settings")}.`,
+    );
     const typed =
       filesStatus.misfits === undefined
         ? []
         : (config.columns ?? []).map((column) => ({ ...column, misfits: filesStatus.misfits[column.name] }));
     renderWhenChanged(columns, typed, () => (typed.length === 0 ? [] : [columnsTable(typed), ...describeNames(typed)]));
     shown = config;
+    nextWrite.show(config, written);
     const needsAddress = filesStatus.table || filesStatus.columnNotes?.some(({ remedies }) => remedies.length > 0);
     if (needsAddress && !isPollingCluster) {
       isPollingCluster = true;
@@ -56,25 +65,33 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
     showCommands();
     if (root.parentNode === null) container.prepend(root);
   };
-  let isReading = false;
+  let readingCount = 0;
+  let latestRead = null;
   const refresh = async () => {
-    if (isReading) return;
-    isReading = true;
-    try {
-      show(await readConfig(name, signal));
-    } catch (error) {
-      setText(problem, `These values may be out of date: ${errorMessage(error)}`);
-    }
-    isReading = false;
+    const read = readFiles(name, signal);
+    latestRead = read;
+    readingCount += 1;
+    const [{ value, reason }] = await Promise.allSettled([read]);
+    readingCount -= 1;
+    if (latestRead !== read) return;
+    if (value === undefined) return setText(problem, `These values may be out of date: ${errorMessage(reason)}`);
+    written = value.written;
+    show(value.config);
   };
-  stream.listen(refresh, signal);
+  stream.listen(() => readingCount > 0 || refresh(), signal);
   void refresh();
 }
 
+async function readFiles(name, signal) {
+  const config = await readConfig(name, signal);
+  return { config, written: config.filesStatus === undefined ? null : await readWrittenFiles(name, signal) };
+}
+
 /** Returns none if the files are in the node's memory, where no engine can reach them. */
-function queriesOf({ files, filesStatus: { location, table, prefixedColumns } }, { cluster, denials }) {
+function queriesOf(config, written, { cluster, denials }) {
+  const { location, table } = config.filesStatus;
   if (location.startsWith("mem://")) return [];
-  if (table === undefined) return [["DuckDB", duckDbQuery(files, location, prefixedColumns)]];
+  if (table === undefined) return [["DuckDB", duckDbQuery(config, written)]];
   // A table's queries wait for the listener's address, unless the token may not read it.
   if (cluster === null && !denials.has("cluster")) return [];
   return tableQueries({ table, location }, cluster?.advertisedAddress ?? "http://127.0.0.1:4437", session.token !== null);

@@ -5,10 +5,12 @@ import { BODY_MODES, modeFor } from "../record-body.js";
 import { readBackward, readForward } from "../record-paging.js";
 import { recordHeadings, recordRow } from "../record-row.js";
 import { errorMessage, isDenied, RequestError } from "../requests.js";
-import { parseOffset, streamHref } from "../routes.js";
+import { streamHref } from "../routes.js";
 import { findOffsetAt, readRecords } from "../streams-api.js";
+import { typedCount } from "../typed-values.js";
 import { deniedNotice } from "./page-parts.js";
 import { makeTimeForm, PAGE_LIMITS } from "./record-controls.js";
+import { makeTrimNotice, removeTrimmedRows } from "./trimmed-rows.js";
 
 export async function showRecordsView(container, { name, segment, from, stream, signal, navigate }) {
   const offset = element("input", { type: "text", inputmode: "numeric", class: "offset-input", autocomplete: "off" });
@@ -29,6 +31,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     );
   const pager = makePager(goTo, goBefore);
   const headings = recordHeadings();
+  const trimNotice = makeTrimNotice();
   const problem = element("p", { class: "form-problem", role: "alert" });
   const timeForm = makeTimeForm(async (sinceMs) => {
     setText(problem, "");
@@ -52,14 +55,16 @@ export async function showRecordsView(container, { name, segment, from, stream, 
   container.append(
     bar,
     problem,
-    element("div", { class: "panel table-panel" }, headings, list, empty),
+    element("div", { class: "panel table-panel" }, headings, trimNotice.node, list, empty),
     element("div", { class: "list-foot" }, status, pager.node),
   );
   goForm.addEventListener("submit", (event) => {
     event.preventDefault();
-    const wanted = parseOffset(offset.value);
-    if (wanted === null) setText(problem, `Invalid offset "${offset.value}": enter a whole number, 0 or greater`);
-    else goTo(wanted);
+    try {
+      goTo(typedCount(offset));
+    } catch (error) {
+      setText(problem, error.message);
+    }
   });
   expand.onclick = ignoringRepeats(() => {
     const isOpening = [...list.children].some((row) => !row.open);
@@ -103,10 +108,10 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     );
     pager.show({ start, next: page.next, startOffset, nextOffset });
   };
-  const load = async () => {
-    start = from ?? Math.max(stream.head.startOffset, stream.head.nextOffset - PAGE_LIMITS.count);
+  const load = async (at) => {
+    start = at ?? Math.max(stream.head.startOffset, stream.head.nextOffset - PAGE_LIMITS.count);
     if (document.activeElement !== offset) offset.value = String(start);
-    const reading = from === null ? readBefore(Number.POSITIVE_INFINITY) : readForward(read, from);
+    const reading = at === null ? readBefore(Number.POSITIVE_INFINITY) : readForward(read, at);
     loading = reading;
     const [result] = await Promise.allSettled([reading]);
     if (signal.aborted || loading !== reading) return;
@@ -133,12 +138,23 @@ export async function showRecordsView(container, { name, segment, from, stream, 
       element("p", {}, error.message),
     );
   };
+  const followTrim = () => {
+    const trimmedCount = removeTrimmedRows(list, stream);
+    if (trimmedCount === 0) return;
+    trimNotice.add(trimmedCount);
+    page.records = page.records.filter((record) => !stream.isTrimmed(record));
+    start = stream.head.startOffset;
+    if (document.activeElement !== offset) offset.value = String(start);
+    if (page.records.length === 0) void load(from === null ? null : start);
+  };
   // Retry a transient failure once the stream responds again. Do not retry a request that was rejected as invalid.
   stream.listen(() => {
-    if (page !== null) showFooter();
-    else if (loading === null && !isRejected && stream.problem === null) void load();
+    if (page !== null) {
+      followTrim();
+      showFooter();
+    } else if (loading === null && !isRejected && stream.problem === null) void load(from);
   }, signal);
-  await load();
+  await load(from);
 }
 
 function emptyState(name, segment, { nextOffset, isClosed }) {

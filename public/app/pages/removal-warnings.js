@@ -1,17 +1,85 @@
-/** Warnings of what else is lost with a stream's records. Each appears once it is known, and none holds up its dialog. */
+/** What else is lost with a stream's records, and what stays. Each appears once it is known, and none holds up its dialog. */
 import { element, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
+import { describeGroup, listGroups } from "../group/api.js";
+import { formatTotalLag } from "../group/lag.js";
 import { mapLimited } from "../map-limited.js";
 import { describeQueue, listQueues } from "../queue/api.js";
 import { errorMessage, isDenied } from "../requests.js";
-import { readConfig } from "../topic/api.js";
+import { inspectStream } from "../streams-api.js";
+import { readConfig, readWrittenFiles } from "../topic/api.js";
 
 /** Only a queue knows its streams, and asking it loads it. The nodes keep this many loaded for their metrics anyway. */
 const QUEUES_MAX = 200;
 const NAMESAKES_MAX = 10;
+/** Only a group knows what it reads, too. The most used ones are asked. */
+const GROUPS_MAX = 200;
+const NAMED_GROUPS_MAX = 5;
+
+/** For whatever removes some of the records: a trim, a shorter retention or compaction. */
+export function trimWarnings(name, { isTopic }) {
+  return [
+    filesWarning(name, () => "Its table keeps every row, including those of the removed records."),
+    !isTopic && forkWarning(name),
+    queueWarning(name),
+    groupWarning(name, "A group skips the records that are removed before it reads them."),
+  ];
+}
+
+export function deleteWarnings(name, { isTopic }) {
+  return [
+    filesWarning(name, (location) => `Its table leaves the catalog, but its files keep every row, in ${location}.`),
+    exportWarning(name),
+    !isTopic && forkWarning(name, "Its name stays taken until all forks are deleted."),
+    queueWarning(name),
+    groupWarning(name, "Groups stay, but their positions do not apply to a new stream or topic of this name."),
+  ];
+}
+
+function filesWarning(name, describeTable) {
+  return makeWarning("whether it has files", async () => {
+    const { tableLocation, plainLocation, nextWriteAtMs } = await readWrittenFiles(name);
+    return [
+      tableLocation !== null && describeTable(tableLocation),
+      plainLocation !== null && `Its exported files keep every row, in ${plainLocation}.`,
+      nextWriteAtMs !== null && "The export also goes on with the records that it has not written yet.",
+    ];
+  });
+}
+
+function forkWarning(name, ...further) {
+  return makeWarning("whether it has forks", async () => {
+    const count = (await inspectStream(name, null))?.forks.count ?? 0;
+    if (count === 0) return [];
+    const keeping = count === 1 ? "Its fork keeps" : `Its ${formatCount(count)} forks keep`;
+    return [`${keeping} the shared records.`, ...further];
+  });
+}
+
+function groupWarning(name, effect) {
+  return makeWarning("whether a group reads it", async () => {
+    const { items, next } = await listGroups({ order: "use", limit: GROUPS_MAX });
+    const results = await mapLimited(items, async (group) => {
+      const [{ value, reason }] = await Promise.allSettled([describeGroup(group, undefined, name)]);
+      return reason === undefined ? { group, units: value?.units ?? [] } : null;
+    });
+    const checked = results.filter((result) => result !== null);
+    const readers = checked.filter(({ units }) => units.length > 0);
+    const unnamedCount = readers.length - NAMED_GROUPS_MAX;
+    const isComplete = next === undefined && checked.length === items.length;
+    return [
+      ...readers
+        .slice(0, NAMED_GROUPS_MAX)
+        .map(({ group, units }) => `The group ${group} reads it, and its lag is ${formatTotalLag(units)}.`),
+      unnamedCount > 0 && `It is also read by ${formatNumberOf(unnamedCount, "other group")}.`,
+      readers.length > 0 && effect,
+      !isComplete && `Only ${formatCount(checked.length)} of the groups could be checked.`,
+    ];
+  });
+}
 
 /** Names the queues whose jobs, dead letters or finished jobs are in the stream. */
-export function queueWarning(name) {
+function queueWarning(name) {
   return warnOfQueues(name, (description) => describeUse(name, description));
 }
 
@@ -56,7 +124,7 @@ function describeUse(name, description) {
   const { queue, source, deadLetters, finishedJobs, ready, leased, delayed, dead } = description;
   return [
     source === name &&
-      `The queue ${queue} has ${formatNumberOf(ready + leased + delayed, "unfinished job")} here. A job is lost with its record.`,
+      `The queue ${queue} has ${formatNumberOf(ready + leased + delayed, "unfinished job")} here. A job is lost with its record, but the queue stays.`,
     deadLetters === name && `The queue ${queue} keeps ${formatNumberOf(dead, "dead letter")} here, and its redriven jobs.`,
     finishedJobs === name && `The queue ${queue} keeps its finished jobs here.`,
   ];

@@ -24,6 +24,7 @@ export function settingRows(config) {
   return fields.map(([name, value]) => {
     const [, stem, unit] = /^(.*?)(Ms|Bytes)?$/.exec(name);
     const label = stem.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`).replace(/^./, (letter) => letter.toUpperCase());
+    if (typeof value === "boolean") return [label, value ? "on" : "off"];
     if (typeof value !== "number") return [label, typeof value === "string" ? value : JSON.stringify(value)];
     const format = UNITS[unit] ?? (Number.isInteger(value) ? formatCount : String);
     return [label, format(value)];

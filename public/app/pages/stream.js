@@ -5,12 +5,10 @@ import { watchTotals } from "../catalog/api.js";
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatBytes, formatCount, formatRecordCount, NO_VALUE } from "../format.js";
-import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { RecordFilter } from "../search/filter.js";
 import { withSearch } from "../search/view.js";
 import { openSettingsDialog } from "../settings/edit-dialog.js";
-import { headOfStream, INSPECT_EVERY, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
 import { showConsumersView } from "./consumers-view.js";
 import { showDetailsView } from "./details-view.js";
@@ -20,7 +18,9 @@ import { makeFilesSummary } from "./files-summary.js";
 import { showLiveView } from "./live-view.js";
 import { deniedNotice, headTags, markTabs, pageHead, statTile } from "./page-parts.js";
 import { showRecordsView } from "./records-view.js";
-import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-actions.js";
+import { openCloseDialog, openDeleteDialog } from "./stream-actions.js";
+import { StreamFeed } from "./stream-feed.js";
+import { openTrimDialog } from "./trim-dialog.js";
 
 const VIEWS = {
   records: withSearch(showRecordsView),
@@ -64,7 +64,8 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     if (view !== "details" && stream.denied.has("problem")) {
       return container.append(deniedNotice(stream.problem));
     }
-    VIEWS[view](container, { name, segment, from, stream, filter, signal: viewAbort.signal, navigate });
+    const onSearch = () => (shown.from = null);
+    VIEWS[view](container, { name, segment, from, stream, filter, signal: viewAbort.signal, navigate, onSearch });
     // Files belong to a whole topic, not to one of its segments.
     if (view === "details" && segment === null) showFilesPanel(container, { name, stream, feed, signal: viewAbort.signal });
   };
@@ -86,7 +87,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     if (feed.link === "live") void stream.refresh();
   }, signal);
   if (segment === null) {
-    watchTotals(name, feed, signal, (totals) => {
+    stream.refreshTotals = watchTotals(name, feed, signal, (totals) => {
       stream.totals = totals;
       parts.show(stream);
     });
@@ -94,126 +95,6 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   void stream.refresh();
   update(route);
   return { update };
-}
-
-/** The stream's state, refreshed on each poll of the node feed. */
-class StreamFeed {
-  /** Null until the first response. */
-  head = null;
-  inspection = null;
-  totals = null;
-  /** True if the node reported that the stream does not exist. */
-  isMissing = false;
-  /** The errors from the last HEAD request and the last inspection, if they failed. */
-  problem = null;
-  inspectionProblem = null;
-  /** Which of those two fields report a missing permission. Their requests are not repeated. */
-  denied = new Set();
-  onChange = () => {};
-  /** Called when the stream was recreated. `head` already describes the new stream. */
-  onRecreated = () => {};
-  /** The stream id from the last inspection that found the stream. */
-  #streamId = null;
-  #listeners = new Set();
-  /** Polls to skip before the next inspection. */
-  #pollsToSkip = 0;
-  #inFlight = new Set();
-  #abort = new AbortController();
-  #known = Promise.withResolvers();
-  #onTopic;
-
-  constructor(name, segment, onTopic) {
-    this.name = name;
-    this.segment = segment;
-    this.#onTopic = onTopic;
-  }
-
-  /** What the page shows. */
-  get noun() {
-    if (this.segment === null) return "stream";
-    return this.head?.isPartition ? "partition" : "segment";
-  }
-
-  /** Waits for the first HEAD response, then returns the latest one. */
-  async waitForHead() {
-    await this.#known.promise;
-    return this.head;
-  }
-
-  listen(listener, signal) {
-    this.#listeners.add(listener);
-    signal.addEventListener("abort", () => this.#listeners.delete(listener), { once: true });
-  }
-
-  stop() {
-    this.#abort.abort();
-  }
-
-  /** Requests the head and the inspection independently, because either may fail or hang alone. */
-  async refresh() {
-    const requests = [this.#request("problem", (signal) => this.#readHead(signal))];
-    // Only the head tells whether this is a whole topic, which cannot be inspected.
-    if (this.head === null) await requests[0];
-    if (this.head === null && this.problem === null) return;
-    if (this.#pollsToSkip > 0) this.#pollsToSkip -= 1;
-    else requests.push(this.#request("inspectionProblem", (signal) => this.#inspect(signal)));
-    await Promise.all(requests);
-  }
-
-  /** Runs `read` unless it is already in flight. Stores its error in the field named by `problem`. */
-  async #request(problem, read) {
-    const { signal } = this.#abort;
-    if (this.#inFlight.has(problem) || this.denied.has(problem) || document.hidden || signal.aborted) return;
-    this.#inFlight.add(problem);
-    try {
-      await read(signal);
-      this[problem] = null;
-    } catch (error) {
-      this[problem] = errorMessage(error);
-      if (isDenied(error)) this.denied.add(problem);
-    }
-    this.#inFlight.delete(problem);
-    if (signal.aborted) return;
-    this.onChange();
-    for (const listener of this.#listeners) listener();
-  }
-
-  async #readHead(signal) {
-    try {
-      const head = await headOfStream(this.name, this.segment, signal);
-      if (head.topicKind !== null && !signal.aborted) return this.#onTopic(head);
-      this.head = head;
-      this.isMissing = false;
-      this.#known.resolve();
-    } catch (error) {
-      // A removed segment gets 410, and a segment of a plain stream 400.
-      const statuses = this.segment === null ? [404] : [400, 404, 410];
-      this.isMissing = error instanceof RequestError && statuses.includes(error.status);
-      // A stream recreated under this name would be a different stream.
-      if (this.isMissing) {
-        this.inspection = null;
-        this.#pollsToSkip = 0;
-      }
-      throw error;
-    }
-  }
-
-  async #inspect(signal) {
-    this.#pollsToSkip = INSPECT_EVERY - 1;
-    this.inspection = await inspectStream(this.name, this.segment, signal);
-    const streamId = this.inspection?.streamId ?? this.#streamId;
-    const isRecreated = this.#streamId !== null && streamId !== this.#streamId;
-    // The head may have been read before the stream was recreated.
-    if (isRecreated) await this.#readHead(signal);
-    this.#streamId = streamId;
-    if (isRecreated && !signal.aborted) this.onRecreated();
-  }
-
-  /** Refreshes both the head and the inspection, after a user action. */
-  refreshAll() {
-    this.#pollsToSkip = 0;
-    return this.refresh();
-  }
 }
 
 function makeLayout(name, stream, files, navigate) {
@@ -224,7 +105,7 @@ function makeLayout(name, stream, files, navigate) {
     settings: element("button", { type: "button", onclick: () => openSettingsDialog(name, stream, files) }, "Settings"),
     close: element("button", { type: "button", onclick: () => openCloseDialog(name, stream) }, "Close"),
     trim: element("button", { type: "button", onclick: () => openTrimDialog(name, stream) }, "Trim"),
-    delete: element("button", { type: "button", class: "danger-quiet", onclick: () => openDeleteDialog(name, navigate) }, "Delete"),
+    delete: element("button", { type: "button", class: "danger-quiet", onclick: () => openDeleteDialog(name, stream, navigate) }, "Delete"),
   };
   restrict(actions.settings, REQUESTS.changeStream, { stream: name });
   restrict(actions.close, REQUESTS.closeStream, { stream: name });

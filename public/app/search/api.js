@@ -9,6 +9,12 @@ export async function searchPage(name, parameters, signal) {
   return (await waitingOutLimits(() => sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS }))).value;
 }
 
+/** Returns the link from which the browser downloads all matches of a search. It needs no header, and holds no stored token. */
+export async function requestMatchesLink(name, parameters) {
+  const { value } = await sendForJson(`/pico/_sys/matches${encodeName(name)}${encodeQuery(parameters)}`, { method: "POST" });
+  return `/pico${value.url}`;
+}
+
 /** Returns those of `records` that match, by searching the time that they span. `onOmission` hears of those that could not be read. */
 export async function keepMatches(records, { name, segment, terms, signal, onOmission }) {
   if (records.length === 0) return records;

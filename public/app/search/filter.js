@@ -1,66 +1,73 @@
 /** What to search for, and its form. */
 import { element, field, setText } from "../dom.js";
+import { nodeNowMs } from "../node-clock.js";
 import { parseRoute, streamHref } from "../routes.js";
 import { timeParameter } from "../streams-api.js";
+import { explainHeader, isCondition, parseTime, readRange, readTerms } from "./terms.js";
 
-/** Tells a condition from a text. The node parses it. */
-const CONDITION = /^\s*(\.\S|\[\d+\][.\s=]).*[=<>~]/;
 /** A condition that lacks its first dot, or has `$` before it. It is searched as text, because logs have such text. */
 const BARE_CONDITION = /^(?:\$\.)?([\p{L}_@][\p{L}\p{N}_@.[\]-]*\s*(?:[!=<>]=|[=<>~])\s*[^\s=].*)/u;
 /** A path, and a word or a colon where its operator should be. */
 const WORD_OPERATOR = /^\$?(\.[\p{L}_@][^\s:=!<>~]*)(?::\s*|\s+is\s+(not\s+)?)(\S.*)/iu;
 
-export const isCondition = (text) => CONDITION.test(text);
-
 /** It belongs to a page, and so outlasts a change of tab. It is also in the address, to outlast a reload and to be shared. */
 export class RecordFilter {
+  /** As they were typed, without surrounding spaces. The times are in UTC, so that a link means the same in every time zone. */
   values = { text: "", key: "", header: "", since: "", until: "" };
 
-  /** The parameters of a search, or null if there is nothing to match. */
+  /** The parameters of a search, or null if there is nothing to match. Throws if no record could match. */
   get terms() {
-    const { text, key, header } = this.values;
-    return text + key + header === "" ? null : { key, header, [isCondition(text) ? "where" : "text"]: text };
+    return readTerms(this.values);
   }
 
-  /** The parameters for the range of time, or null if it has no bounds. */
+  /** The parameters for the range of time, or null if it has no bounds. Throws if no record could be in it. */
   get range() {
-    const [since, until] = [this.values.since, this.values.until].map((local) => local && timeParameter(new Date(local).getTime()));
-    return since + until === "" ? null : { since, until };
+    return readRange(this.values, nodeNowMs());
+  }
+
+  get hasTerms() {
+    const { text, key, header } = this.values;
+    return text + key + header !== "";
   }
 
   get isEmpty() {
-    return (this.terms ?? this.range) === null;
+    return Object.values(this.values).join("") === "";
   }
 
   /** Takes the filter of a route, if that has one. Returns whether anything changed. */
-  follow({ filter, from }) {
+  follow({ filter, from, position }) {
     // The link of a match shows it among its neighbours.
-    if (filter === undefined && from === null) return false;
-    const before = JSON.stringify(this.#parameters);
-    const { text = "", key = "", header = "", since = "", until = "" } = filter ?? {};
-    this.values = { text, key, header, since: toLocalTime(since), until: toLocalTime(until) };
-    return JSON.stringify(this.#parameters) !== before;
+    if (filter === undefined && from === null && position === undefined) return false;
+    const before = JSON.stringify(this.values);
+    for (const name of Object.keys(this.values)) this.values[name] = filter?.[name].trim() ?? "";
+    return JSON.stringify(this.values) !== before;
   }
 
   /** Adds no entry to the browser's history. */
   showInAddress() {
-    const { name, segment, view, from } = parseRoute(location.hash);
-    const href = streamHref(name, { segment, view, from: this.isEmpty ? from : null, ...this.#parameters });
+    const { name, segment, view, from, position } = parseRoute(location.hash);
+    const href = streamHref(name, { segment, view, ...(this.isEmpty ? { from, position } : this.values) });
     if (href !== location.hash) history.replaceState(history.state, "", href);
-  }
-
-  /** The times are in UTC, so that a link means the same in every time zone. */
-  get #parameters() {
-    return { ...this.values, ...this.range };
   }
 }
 
-/** Returns a time as a `datetime-local` input takes it, or an empty string if it is none. */
-function toLocalTime(text) {
-  const time = new Date(text);
-  if (!(time.getUTCFullYear() >= 1970 && time.getUTCFullYear() < 9999)) return "";
-  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000);
-  return local.toISOString().slice(0, "2030-01-31T12:00".length);
+/** Returns the input, and a function that reads its time. That stays exactly as it was given until the user changes it. */
+function makeTimeInput(given) {
+  const ms = parseTime(given);
+  const input = element("input", { type: "datetime-local", step: ms % 1000 > 0 ? "0.001" : "1", max: "9999-12-30T00:00" });
+  if (!Number.isNaN(ms)) input.value = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, -1);
+  const shown = input.value;
+  const read = () => {
+    if (input.value === "") return "";
+    return input.value === shown ? given : timeParameter(new Date(input.value).getTime());
+  };
+  return { input, read };
+}
+
+function makeTextInput(given, placeholder) {
+  const input = element("input", { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false", placeholder });
+  input.value = given;
+  return { input, read: () => input.value.trim() };
 }
 
 /** Returns what to type if a text was probably meant as a condition, or else null. */
@@ -85,32 +92,40 @@ export function makeConditionHint() {
 
 /** Calls `onChange` when the form is submitted or emptied. Typing starts nothing, because a search may read the whole stream. */
 export function makeFilterForm(filter, { isLive = false, onChange }) {
-  const input = (name, attributes) => Object.assign(element("input", { name, ...attributes }), { value: filter.values[name] });
-  const verbatim = { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
-  const text = (name, label, placeholder) => field(label, input(name, { ...verbatim, placeholder }));
-  const time = (name, label) => field(label, input(name, { type: "datetime-local", max: "9999-12-30T00:00" }));
-  const hint = makeConditionHint();
+  const { text, key, header, since, until } = filter.values;
+  const fields = [
+    { name: "text", label: "Filter", ...makeTextInput(text, "text, or .field = value") },
+    { name: "key", label: "With key", ...makeTextInput(key, "the whole key") },
+    { name: "header", label: "With header", ...makeTextInput(header, "name: value") },
+  ];
+  if (!isLive)
+    fields.push({ name: "since", label: "Since", ...makeTimeInput(since) }, { name: "until", label: "Until", ...makeTimeInput(until) });
+  const conditionHint = makeConditionHint();
+  const headerHint = element("p", { class: "filter-hint", "aria-live": "polite" });
+  const showHints = () => {
+    conditionHint.show(filter.values.text);
+    setText(headerHint, explainHeader(filter.values.header) ?? "");
+    headerHint.hidden = headerHint.textContent === "";
+  };
   const apply = (event) => {
     event.preventDefault();
-    Object.assign(filter.values, Object.fromEntries(new FormData(form)));
+    for (const { name, read } of fields) filter.values[name] = read();
     filter.showInAddress();
-    hint.show(filter.values.text);
+    showHints();
     onChange();
   };
   const oninput = (event) => {
-    if (!filter.isEmpty && [...new FormData(form).values()].join("") === "") apply(event);
+    if (!filter.isEmpty && fields.every(({ input }) => input.value === "")) apply(event);
   };
   const form = element(
     "form",
     { class: "filter-form", role: "search", onsubmit: apply, oninput },
-    text("text", "Filter", "text, or .field = value"),
-    text("key", "With key", "the whole key"),
-    text("header", "With header", "name=value"),
-    isLive ? [] : [time("since", "Since"), time("until", "Until")],
+    fields.map(({ label, input }) => field(label, input)),
     element("button", { type: "submit", class: "primary" }, isLive ? "Apply" : "Search"),
     isLive ? [] : element("button", { type: "submit", onclick: () => form.reset() }, "Show all"),
-    hint.node,
+    conditionHint.node,
+    headerHint,
   );
-  hint.show(filter.values.text);
+  showHints();
   return form;
 }

@@ -7,34 +7,41 @@ import { makeFilterForm } from "./filter.js";
 const WAITING_RECORDS_MAX = 50_000;
 const PAUSE_MS = 250;
 
-/** Returns `{ nodes, add(records) }`. A change of the filter also applies to the rows in `list`. */
-export function makeLiveFilter({ name, segment, filter, signal }, list, onMatches) {
+/** Returns `{ nodes, add(records) }`. It passes the records on to `rows` (`live-rows.js`), and filters those again if the filter changes. */
+export function makeLiveFilter({ name, segment, filter, signal }, rows) {
   const problem = element("p", { class: "form-problem", role: "alert" });
+  const showProblem = (text) => setText(problem, `Some records were not searched${text}`);
   // The count in a message concerns only the last few records.
-  const onOmission = ({ message }) => setText(problem, `Some records were not searched${message.slice(message.indexOf(":"))}`);
+  const onOmission = ({ message }) => showProblem(message.slice(message.indexOf(":")));
   const keep = async (records) => {
-    const { terms } = filter;
-    return terms === null ? records : keepMatches(records, { name, segment, terms, signal, onOmission });
+    try {
+      const { terms } = filter;
+      return terms === null ? records : await keepMatches(records, { name, segment, terms, signal, onOmission });
+    } catch (error) {
+      showProblem(`: ${errorMessage(error)}`);
+      return [];
+    }
   };
   let waiting = [];
   let turn = Promise.resolve();
   const enqueue = (task) => {
-    turn = turn.then(task).catch((error) => setText(problem, `Some records were not searched: ${errorMessage(error)}`));
+    turn = turn.then(task);
   };
-  const filterRows = async () => {
+  const filterAgain = () => {
     setText(problem, "");
-    const rows = [...list.querySelectorAll(".record")];
-    const matches = new Set(await keep(rows.map(({ record }) => record)));
-    for (const row of rows) row.hidden = !matches.has(row.record);
+    return rows.filterAgain(keep);
   };
   const filterWaiting = async () => {
-    if (filter.terms !== null) await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
-    onMatches(await keep(waiting.splice(0)));
+    if (filter.hasTerms) await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    const records = waiting.splice(0);
+    rows.add(records, await keep(records));
   };
   const add = (records) => {
     if (waiting.length === 0) enqueue(filterWaiting);
-    if (waiting.length < WAITING_RECORDS_MAX) waiting = waiting.concat(records);
-    else setText(problem, "Some records were not searched, because they arrived too fast.");
+    waiting = waiting.concat(records);
+    if (waiting.length <= WAITING_RECORDS_MAX) return;
+    waiting = waiting.slice(-WAITING_RECORDS_MAX);
+    showProblem(", because they arrived too fast.");
   };
-  return { nodes: [makeFilterForm(filter, { isLive: true, onChange: () => enqueue(filterRows) }), problem], add };
+  return { nodes: [makeFilterForm(filter, { isLive: true, onChange: () => enqueue(filterAgain) }), problem], add };
 }

@@ -1,15 +1,39 @@
 /** Finds the changes of settings that do what other buttons do only after a confirmation. */
-import { removesRecords } from "./retention.js";
+import { formatCount, formatNumberOf } from "../format.js";
+import { errorMessage } from "../requests.js";
+import { previewRetention } from "../topic/api.js";
+import { compactsMore, limitsOf, shortensRetention } from "./retention.js";
 
 export const GROWTH_TEXT =
   "Most keys move to another partition, so their new records are not ordered after their old ones. Partitions cannot be removed.";
 
-/** Returns a sentence for each effect that needs a confirmation. */
-export function consequencesOf(before, after) {
+/** Resolves to a sentence for each effect that needs a confirmation. Takes all settings before and after the change. */
+export async function consequencesOf(name, before, after) {
   return [
-    removesRecords(before, after) && "The records that the new retention or compaction does not keep are permanently deleted.",
+    shortensRetention(before, after) && (await describeRetention(name, after)),
+    compactsMore(before, after) && (await describeCompaction(name)),
     after.partitions > before.partitions && GROWTH_TEXT,
     after.contentType !== before.contentType && "The content type cannot be changed again.",
     before.protected && !after.protected && "Without its protection, it can be trimmed and deleted, and its queues can be purged.",
   ].filter(Boolean);
+}
+
+async function describeRetention(name, settings) {
+  const limits = limitsOf(settings);
+  const future = limits.ms === 0 || limits.bytes === 0 ? "A retention of 0 keeps nothing, not even new records. " : "";
+  try {
+    const { records, trimmedRecords } = await previewRetention(name, limits);
+    if (trimmedRecords === 0) return `${future}The new retention removes no record now. What it removes later cannot be brought back.`;
+    const share = trimmedRecords === records ? "all" : `${formatCount(trimmedRecords)} of`;
+    const count = `${settings.compact ? "up to " : ""}${share} its ${formatNumberOf(records, "record")}`;
+    return `${future}Within minutes, the new retention removes ${count}, which cannot be undone.`;
+  } catch (error) {
+    return `${future}The new retention removes records, which cannot be undone. They could not be counted: ${errorMessage(error)}.`;
+  }
+}
+
+async function describeCompaction(name) {
+  const [{ value }] = await Promise.allSettled([previewRetention(name)]);
+  const records = value === undefined ? "its records" : `its ${formatNumberOf(value.records, "record")}`;
+  return `Of ${records}, compaction keeps only the latest of each key, and in time removes tombstones too. That cannot be undone.`;
 }

@@ -2,7 +2,7 @@
 import { permissions, REQUESTS } from "../auth/permissions.js";
 import { confirmByName, openDialog, STAY_OPEN, showToast } from "../dialogs.js";
 import { element } from "../dom.js";
-import { queueWarning } from "../pages/removal-warnings.js";
+import { trimWarnings } from "../pages/removal-warnings.js";
 import { errorMessage } from "../requests.js";
 import { changeConfig, readConfig } from "../topic/api.js";
 import { consequencesOf } from "./consequences.js";
@@ -28,18 +28,22 @@ export async function openSettingsDialog(name, stream, files) {
     await Promise.all([stream.refreshAll(), files.refresh()]);
     dialog.close();
   };
-  const submit = () => {
+  const submit = async () => {
     const changes = form.changes();
-    const before = withDefaults(config);
-    const after = withDefaults({ ...config, ...changes });
-    const consequences = consequencesOf(before, after);
+    // A colleague may have changed the settings since the dialog was opened.
+    const current = await readConfig(name);
+    const before = withDefaults(current);
+    const after = withDefaults({ ...current, ...changes });
+    const consequences = await consequencesOf(name, before, after);
     if (consequences.length === 0) return save(changes);
+    if (!dialog.open) throw new Error(`The settings of ${name} were not changed, because that needs a confirmation.`);
+    const isTopic = current.partitions !== 1;
     confirmByName({
       title: "Confirm the change",
       name,
-      noun: config.partitions === 1 ? "stream" : "topic",
+      noun: isTopic ? "topic" : "stream",
       consequence: consequences.join(" "),
-      fields: [removesRecords(before, after) && queueWarning(name)],
+      fields: removesRecords(before, after) ? trimWarnings(name, { isTopic }) : [],
       submitLabel: "Change the settings",
       submit: () => save(changes),
     });
@@ -47,6 +51,7 @@ export async function openSettingsDialog(name, stream, files) {
   };
   const dialog = openDialog({
     title: "Change settings",
+    subject: name,
     content: [element("p", {}, "An empty field has its default."), ...form.nodes],
     submitLabel: "Save",
     isReady: () => Object.keys(form.changes()).length > 0,

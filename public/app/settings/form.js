@@ -1,6 +1,8 @@
 /** Builds the fields of settings from the node's table of them, so that a new setting needs no code here. */
 import { element, field, textInput } from "../dom.js";
+import { formatBytes, formatDuration } from "../format.js";
 import { sendForJson } from "../requests.js";
+import { choiceText, hintOf } from "./hints.js";
 
 /** Each is `[factor, label]`, smallest first. */
 const UNITS = {
@@ -52,22 +54,13 @@ export function makeSettingsForm(settings, values, refusals = {}) {
   return { nodes, changes };
 }
 
-/** A description is written for the API, whose units are fixed. */
-function hintOf(description) {
-  return description
-    .replaceAll("`", "")
-    .replace(/than this many (milliseconds|bytes)/, "than this")
-    .replace("this many milliseconds", "this long")
-    .replace("this many bytes", "this much");
-}
-
 /** Returns `{ node, read }`. `read` returns null for an empty field. */
 function makeField(setting, initial, refusal) {
-  const { name, type, description } = setting;
+  const { name, type } = setting;
   const labelled = (control) => {
     control.required = setting.default === undefined;
     control.disabled = refusal !== null;
-    return field(labelOf(name), control, refusal === null ? hintOf(description) : `Not permitted: ${refusal}.`);
+    return field(labelOf(name), control, refusal === null ? hintOf(setting) : `Not permitted: ${refusal}.`);
   };
   if (type.kind === "choice" || type.kind === "boolean") return choiceField(setting, initial, labelled);
   if (type.kind === "number" || type.kind === "fraction" || type.kind in UNITS) return numberField(setting, initial, labelled);
@@ -76,14 +69,14 @@ function makeField(setting, initial, refusal) {
   return { node: labelled(input), read: () => input.value.trim() || null };
 }
 
-function choiceField({ type, default: fallback }, initial, labelled) {
+function choiceField(setting, initial, labelled) {
+  const { type, default: fallback } = setting;
   const choices = (type.kind === "boolean" ? [false, true] : type.choices).filter((choice) => choice !== fallback);
   const all = fallback === undefined ? choices : [null, ...choices];
-  const textOf = (choice) => (choice === true ? "on" : choice || "off");
   const select = element(
     "select",
     {},
-    all.map((choice, at) => element("option", { value: at }, textOf(choice ?? fallback))),
+    all.map((choice, at) => element("option", { value: at }, choiceText(setting, choice ?? fallback))),
   );
   select.selectedIndex = Math.max(0, all.indexOf(initial));
   return { node: labelled(select), read: () => all[select.selectedIndex] };
@@ -111,5 +104,15 @@ function numberField({ name, type, default: fallback }, initial, labelled) {
     if (input.value === "") return null;
     return units.length === 1 ? input.valueAsNumber : Math.round(input.valueAsNumber * Number(unit.value));
   };
+  // The node would name the limits in milliseconds or bytes.
+  const checkLimits = () => input.setCustomValidity(limitProblem(type, read()));
+  for (const control of [input, unit]) control.addEventListener("input", checkLimits);
   return { node: units.length === 1 ? labelled(input) : element("div", { class: "field-pair" }, labelled(input), unit), read };
+}
+
+/** Returns an empty string if the value is within the limits of its type. */
+function limitProblem({ kind, min = 0, max = Number.MAX_SAFE_INTEGER }, value) {
+  const format = { duration: formatDuration, size: formatBytes }[kind] ?? String;
+  if (value !== null && value < min) return `Enter at least ${format(min)}.`;
+  return value !== null && value > max ? `Enter at most ${format(max)}.` : "";
 }

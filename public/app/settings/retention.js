@@ -9,11 +9,26 @@ export function formatRetention({ retentionMs, retentionBytes }) {
   return limits.length === 0 ? "keeps everything" : limits.join(" or ");
 }
 
+/** Returns the limits that apply under these settings, as `{ ms, bytes }`. */
+export function limitsOf({ compact, compactRetention, retentionMs, retentionBytes }) {
+  return compact && compactRetention === "ignore" ? { ms: null, bytes: null } : { ms: retentionMs, bytes: retentionBytes };
+}
+
 /** Takes all settings before and after a change. These are the changes that the server refuses for a protected stream. */
 export function removesRecords(before, after) {
-  const isLower = (from, to) => (to ?? Number.POSITIVE_INFINITY) < (from ?? Number.POSITIVE_INFINITY);
-  const limitOf = (settings, name) => (settings.compact && settings.compactRetention === "ignore" ? null : settings[name]);
-  if (["retentionMs", "retentionBytes"].some((name) => isLower(limitOf(before, name), limitOf(after, name)))) return true;
+  return shortensRetention(before, after) || compactsMore(before, after);
+}
+
+export function shortensRetention(before, after) {
+  const [from, to] = [limitsOf(before), limitsOf(after)];
+  return isLower(from.ms, to.ms) || isLower(from.bytes, to.bytes);
+}
+
+export function compactsMore(before, after) {
   if (!after.compact) return false;
   return !before.compact || ["compactMinLagMs", "tombstoneRetentionMs"].some((name) => isLower(before[name], after[name]));
+}
+
+function isLower(from, to) {
+  return (to ?? Number.POSITIVE_INFINITY) < (from ?? Number.POSITIVE_INFINITY);
 }

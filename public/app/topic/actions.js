@@ -1,13 +1,10 @@
 /** Dialogs for the actions that concern a topic's segments: split, merge, growth and trim. */
 import { confirmByName, openDialog, showToast } from "../dialogs.js";
-import { element, field, setText } from "../dom.js";
+import { element, field } from "../dom.js";
 import { formatCount } from "../format.js";
-import { queueWarning } from "../pages/removal-warnings.js";
-import { trimWithinRecords } from "../pages/stream-actions.js";
-import { errorMessage } from "../requests.js";
-import { parseOffset } from "../routes.js";
+import { confirmTrim } from "../pages/trim-dialog.js";
 import { GROWTH_TEXT } from "../settings/consequences.js";
-import { headOfStream, PARTITIONS_MAX } from "../streams-api.js";
+import { PARTITIONS_MAX } from "../streams-api.js";
 import { changeConfig, reshapeTopic } from "./api.js";
 import { nounOf } from "./layout.js";
 
@@ -54,8 +51,8 @@ export function openGrowDialog(topic) {
     submitLabel: "Add partitions",
     isReady: () => count.validity.valid,
     submit: async () => {
-      await changeConfig(name, { partitions: count.valueAsNumber });
-      showToast(`${name} has ${formatCount(count.valueAsNumber)} partitions`);
+      const { partitions } = await changeConfig(name, { partitions: count.valueAsNumber });
+      showToast(`${name} has ${formatCount(partitions)} partitions`);
       await topic.refreshAll();
     },
   });
@@ -67,31 +64,6 @@ export function openTopicTrimDialog(topic) {
   const noun = nounOf(layout);
   const options = layout.segments.map(({ id, state }) => element("option", { value: id }, state === "sealed" ? `${id} (sealed)` : `${id}`));
   const segment = element("select", {}, options);
-  const offset = element("input", { type: "text", inputmode: "numeric", autocomplete: "off" });
-  const hint = element("span");
-  const showOffsets = async () => {
-    const { value } = segment;
-    setText(hint, "Reading its offsets…");
-    const text = await headOfStream(name, value).then(
-      ({ startOffset, nextOffset }) => `From ${formatCount(startOffset)} to ${formatCount(nextOffset)}, the offset of the next record`,
-      errorMessage,
-    );
-    if (segment.value === value) setText(hint, text);
-  };
-  segment.addEventListener("change", showOffsets);
-  void showOffsets();
-  confirmByName({
-    title: `Trim a ${noun}`,
-    name,
-    noun: "topic",
-    consequence: `All records of the ${noun} before this offset are permanently deleted.`,
-    fields: [field(noun === "segment" ? "Segment" : "Partition", segment), field("First offset to keep", offset, hint), queueWarning(name)],
-    submitLabel: "Trim permanently",
-    isReady: () => parseOffset(offset.value) !== null,
-    submit: async () => {
-      const first = await trimWithinRecords(name, segment.value, parseOffset(offset.value));
-      showToast(`The first offset of ${noun} ${segment.value} is ${formatCount(first)}`);
-      await topic.refreshAll();
-    },
-  });
+  const segmentField = field(noun === "segment" ? "Segment" : "Partition", segment);
+  confirmTrim({ name, stream: topic, noun, title: `Trim a ${noun}`, segmentOf: () => segment.value, segmentField });
 }

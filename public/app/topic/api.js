@@ -1,10 +1,12 @@
 /** The dashboard's calls that concern a whole topic. */
 import { sendForJson } from "../requests.js";
-import { encodeName } from "../routes.js";
+import { encodeName, encodeQuery } from "../routes.js";
 import { readDecoded, WRITE_TIMEOUT_MS } from "../streams-api.js";
 
 /** The node waits up to 30 s for another change of the same segments, and as long again for this one. */
 const RESHAPE_TIMEOUT_MS = 65_000;
+/** The node waits for up to a minute. */
+const FLUSH_TIMEOUT_MS = 65_000;
 const JSON_HEADERS = { "content-type": "application/json" };
 
 const layoutPath = (name) => `/pico/_sys/topics${encodeName(name)}`;
@@ -28,10 +30,24 @@ export async function reshapeTopic(name, change) {
   return (await sendForJson(layoutPath(name), request)).value;
 }
 
-/** Also changes a plain stream. */
+/** Also changes a plain stream. Returns the new configuration. */
 export async function changeConfig(name, changes) {
   const body = JSON.stringify(changes);
-  await sendForJson(configPath(name), { method: "PATCH", headers: JSON_HEADERS, body, timeoutMs: WRITE_TIMEOUT_MS });
+  return (await sendForJson(configPath(name), { method: "PATCH", headers: JSON_HEADERS, body, timeoutMs: WRITE_TIMEOUT_MS })).value;
+}
+
+/** Returns `{ records, trimmedRecords }`: how many offsets it has, and how many of them these limits would trim now. */
+export async function previewRetention(name, { ms = null, bytes = null } = {}) {
+  return (await sendForJson(`/pico/_sys/retention${encodeName(name)}${encodeQuery({ ms, bytes })}`, { timeoutMs: WRITE_TIMEOUT_MS })).value;
+}
+
+/** Returns `{ tableLocation, plainLocation, sources, removedSourcesSinceMs, nextWriteAtMs }`, also while the export is off. */
+export async function readWrittenFiles(name, signal) {
+  return (await sendForJson(`/pico/_sys/files${encodeName(name)}`, { signal })).value;
+}
+
+export async function flushFiles(name) {
+  await sendForJson(`${configPath(name)}?flush=true`, { method: "POST", timeoutMs: FLUSH_TIMEOUT_MS });
 }
 
 /** Returns a page as `{ records, position, isUpToDate, isClosed }`. `start` is `{ seq: 0 }`, `{ last }`, `{ since }` or `{ position }`. */

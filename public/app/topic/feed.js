@@ -10,6 +10,9 @@ export class TopicFeed {
   layout = null;
   /** The error from the last refresh, if it failed. */
   problem = null;
+  totals = {};
+  /** Set by the page, which polls `totals`. */
+  refreshTotals = async () => {};
   #signal;
   #onReplaced;
   #listeners = new Set();
@@ -31,17 +34,29 @@ export class TopicFeed {
     return this.head;
   }
 
+  /** A sealed segment is removed once all its records are trimmed. A segment that is newer than the layout is missing from it too. */
+  isTrimmed({ segment, seq }) {
+    const { segments, omittedSegments } = this.layout;
+    const found = segments.find(({ id }) => id === segment);
+    return found === undefined ? omittedSegments === 0 && segments.some(({ id }) => id > segment) : seq < found.startSeq;
+  }
+
   listen(listener, signal) {
     this.#listeners.add(listener);
     signal.addEventListener("abort", () => this.#listeners.delete(listener), { once: true });
   }
 
   async refresh() {
-    if (this.#inFlightCount === 0 && !document.hidden) await this.refreshAll();
+    if (this.#inFlightCount === 0 && !document.hidden) await this.#read();
   }
 
   /** Refreshes after a user action, which a request that is already in flight may have missed. */
-  async refreshAll() {
+  refreshAll() {
+    void this.refreshTotals();
+    return this.#read();
+  }
+
+  async #read() {
     const signal = this.#signal;
     const number = ++this.#startedCount;
     this.#inFlightCount += 1;

@@ -46,7 +46,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   const close = button("Close", REQUESTS.closeStream, () => openCloseDialog(name, topic, "topic"));
   const others = [
     button("Trim", REQUESTS.trimStream, () => openTopicTrimDialog(topic)),
-    button("Delete", REQUESTS.deleteStream, () => openDeleteDialog(name, navigate, "topic"), "danger-quiet"),
+    button("Delete", REQUESTS.deleteStream, () => openDeleteDialog(name, topic, navigate), "danger-quiet"),
   ];
   const tags = element("p", { class: "tags" }, headTags(head), files.tag);
   const tiles = element("div", { class: "tiles small-tiles stream-tiles" }, statTiles(isElastic, null, {}));
@@ -60,9 +60,8 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     element("div", {}, tiles, problem, erasure.root, files.notice, tabs, view),
   );
 
-  let totals = {};
-  watchTotals(name, feed, signal, (found) => {
-    totals = found;
+  topic.refreshTotals = watchTotals(name, feed, signal, (totals) => {
+    topic.totals = totals;
     tiles.replaceChildren(...statTiles(isElastic, topic.layout, totals));
   });
   topic.listen(() => {
@@ -71,7 +70,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     for (const action of [grow, close]) action.disabled = topic.head.isClosed;
     for (const action of [settings, ...others]) action.disabled = false;
     renderWhenChanged(tags, topic.head, () => [...headTags(topic.head), files.tag]);
-    tiles.replaceChildren(...statTiles(isElastic, topic.layout, totals));
+    tiles.replaceChildren(...statTiles(isElastic, topic.layout, topic.totals));
   }, signal);
 
   const labels = {
@@ -90,19 +89,33 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   const filter = new RecordFilter();
   let viewAbort = new AbortController();
   let shown = null;
+  let shownPosition = null;
   const update = (wanted) => {
-    const key = wanted.view ?? (wanted.filter === undefined ? "layout" : "records");
+    const { position = null } = wanted;
+    const key = wanted.view ?? (wanted.filter === undefined && position === null ? "layout" : "records");
     const isFilterNew = filter.follow(wanted);
     markTabs(tabs, links, key);
     if (key === "records" || key === "live") filter.showInAddress();
-    if (key === shown && !isFilterNew) return;
+    if (key === shown && position === shownPosition && !isFilterNew) return;
     if (key !== shown) void files.show(key);
     shown = key;
+    shownPosition = position;
     viewAbort.abort();
     viewAbort = new AbortController();
     const container = element("div", { class: "view" });
     view.replaceChildren(container);
-    void VIEWS[key](container, { name, segment: null, stream: topic, feed, filter, signal: viewAbort.signal });
+    const onSearch = () => (shownPosition = null);
+    void VIEWS[key](container, {
+      name,
+      segment: null,
+      position,
+      stream: topic,
+      feed,
+      filter,
+      signal: viewAbort.signal,
+      navigate,
+      onSearch,
+    });
     if (key === "details") showFilesPanel(container, { name, stream: topic, feed, signal: viewAbort.signal });
   };
   signal.addEventListener("abort", () => viewAbort.abort(), { once: true });

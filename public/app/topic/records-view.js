@@ -3,19 +3,17 @@
 import { choiceRow, element, setText } from "../dom.js";
 import { formatNumberOf } from "../format.js";
 import { deniedNotice } from "../pages/page-parts.js";
-import { makeTimeForm, PAGE_LIMITS } from "../pages/record-controls.js";
+import { makeTimeForm } from "../pages/record-controls.js";
+import { makeTrimNotice, removeTrimmedRows } from "../pages/trimmed-rows.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordHeadings, recordRow } from "../record-row.js";
 import { errorMessage, isDenied, RequestError } from "../requests.js";
-import { timeParameter } from "../streams-api.js";
-import { readTopic } from "./api.js";
-import { readEarlier } from "./earlier-records.js";
+import { streamHref } from "../routes.js";
 import { nounOf } from "./layout.js";
+import { FIRST_POSITION, positionAtTime, positionBefore, readPageAt } from "./page-position.js";
 
-const OLDEST = { seq: 0 };
-const NEWEST = { last: PAGE_LIMITS.count };
-
-export async function showTopicRecordsView(container, { name, stream: topic, signal }) {
+/** `position` is as `page-position.js` describes it. */
+export async function showTopicRecordsView(container, { name, position, stream: topic, signal, navigate }) {
   const head = await topic.waitForHead();
   if (signal.aborted) return;
   const noun = nounOf(topic.layout);
@@ -23,17 +21,22 @@ export async function showTopicRecordsView(container, { name, stream: topic, sig
   const empty = element("div", { class: "empty", hidden: true });
   const status = element("p", { class: "list-status", role: "status" }, "Reading…");
   let mode = modeFor(head.contentType, head.hasSchema);
-  /** Where this page starts, as `readPage` takes it. */
-  let start = NEWEST;
   /** Where the next page starts, or null if that is unknown. */
   let next = null;
-  let shown = null;
+  let isAtEnd = false;
+  let latestRead = null;
   let mustRetry = false;
+  const trimNotice = makeTrimNotice();
 
-  const button = (label, startOf) => element("button", { type: "button", onclick: () => load({ ...startOf() }) }, label);
-  const previous = button("Previous", () => (shown.records.length === 0 ? NEWEST : { before: shown }));
+  const goTo = (wanted) => {
+    if (wanted !== position) return navigate(streamHref(name, { view: "records", position: wanted }));
+    trimNotice.clear();
+    void load();
+  };
+  const button = (label, positionOf) => element("button", { type: "button", onclick: () => goTo(positionOf()) }, label);
+  const previous = button("Previous", () => (list.children.length === 0 ? null : positionBefore(list.firstElementChild.record)));
   const following = button("Next", () => next);
-  const pager = [button("First", () => OLDEST), previous, following, button("Latest", () => NEWEST)];
+  const pager = [button("First", () => FIRST_POSITION), previous, following, button("Latest", () => null)];
   const modes = choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
     mode = chosen;
     for (const row of list.children) row.showAs(chosen);
@@ -42,10 +45,10 @@ export async function showTopicRecordsView(container, { name, stream: topic, sig
     element(
       "div",
       { class: "view-bar" },
-      makeTimeForm((sinceMs) => load({ since: timeParameter(sinceMs) })),
+      makeTimeForm((sinceMs) => goTo(positionAtTime(sinceMs))),
       modes,
     ),
-    element("div", { class: "panel table-panel", "data-topic": true }, recordHeadings(`${noun}:offset`), list, empty),
+    element("div", { class: "panel table-panel", "data-topic": true }, recordHeadings(`${noun}:offset`), trimNotice.node, list, empty),
     element("div", { class: "list-foot" }, status, element("div", { class: "pager" }, pager)),
   );
 
@@ -53,9 +56,11 @@ export async function showTopicRecordsView(container, { name, stream: topic, sig
     list.replaceChildren();
     empty.replaceChildren(element("h2", {}, title), element("p", {}, text));
   };
-  const showPage = ({ records, position, isUpToDate, isClosed, later }) => {
+  const showCount = () =>
+    setText(status, `${formatNumberOf(list.children.length, "record")}${isAtEnd ? ", the end" : "; newer ones follow"}`);
+  const showPage = ({ records, position: end, isUpToDate, isClosed }) => {
     // A page that crosses a gap may be empty although records follow.
-    next = isClosed || (records.length === 0 && isUpToDate) ? null : { position, page: later };
+    next = isClosed || (records.length === 0 && isUpToDate) ? null : end;
     list.replaceChildren(...records.map((record) => recordRow(record, { name, mode })));
     if (records.length === 0)
       showEmpty(
@@ -67,42 +72,37 @@ export async function showTopicRecordsView(container, { name, stream: topic, sig
             : "New records appear in the live tail.",
       );
     delete status.dataset.state;
-    setText(status, `${formatNumberOf(records.length, "record")}${isUpToDate ? ", the end" : "; newer ones follow"}`);
+    isAtEnd = isUpToDate;
+    showCount();
   };
   const showProblem = (error) => {
     if (isDenied(error)) return container.replaceChildren(deniedNotice(errorMessage(error)));
     const code = error instanceof RequestError ? error.status : 0;
-    const position = code === 410 ? error.headers.get("pico-position") : null;
-    next = position === null ? null : { position };
+    next = code === 410 ? error.headers.get("pico-position") : null;
     mustRetry = code < 400 || code >= 500 || code === 429;
-    showEmpty(position === null ? "Failed to load records" : "These records were trimmed", error.message);
+    showEmpty(next === null ? "Failed to load records" : "These records were trimmed", error.message);
     status.dataset.state = "bad";
     setText(status, errorMessage(error));
   };
-  const load = async (wanted) => {
-    start = wanted;
+  const load = async () => {
     mustRetry = false;
     previous.disabled = true;
     following.disabled = true;
-    const [result] = await Promise.allSettled([readPage(name, start, signal)]);
-    if (signal.aborted || start !== wanted) return;
-    shown = result.value ?? null;
+    const read = readPageAt(name, position, signal);
+    latestRead = read;
+    const [result] = await Promise.allSettled([read]);
+    if (signal.aborted || latestRead !== read) return;
     if (result.status === "fulfilled") showPage(result.value);
     else showProblem(result.reason);
     empty.hidden = list.children.length > 0;
-    previous.disabled = shown === null || shown.isFirst;
+    previous.disabled = result.value?.isFirst ?? true;
     following.disabled = next === null;
   };
   topic.listen(() => {
-    if (mustRetry && topic.problem === null) void load(start);
+    const trimmedCount = removeTrimmedRows(list, topic);
+    trimNotice.add(trimmedCount);
+    if (trimmedCount > 0) showCount();
+    if ((trimmedCount > 0 && list.children.length === 0) || (mustRetry && topic.problem === null)) void load();
   }, signal);
-  await load(NEWEST);
-}
-
-/** Besides the starts of a read, it takes `{ before: page }`. Such a page has no position, so Next returns to the kept `{ page }`. */
-async function readPage(name, { before, page, ...start }, signal) {
-  if (page !== undefined) return page;
-  if (before === undefined) return { ...(await readTopic({ name, start, ...PAGE_LIMITS, signal })), isFirst: start.seq === 0 };
-  const earlier = await readEarlier(name, before.records[0], PAGE_LIMITS.count, signal);
-  return earlier.records.length === 0 ? { ...before, isFirst: true } : { ...earlier, later: before };
+  await load();
 }

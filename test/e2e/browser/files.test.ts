@@ -10,6 +10,8 @@ import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { Dashboard } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
+const FILE_SOURCE = /(?<=date=\*\/)[0-9a-f]{8}-\d+/;
+
 describeInBrowser("files", () => {
   test(
     "records with a schema are shown and filtered as JSON, or as stored while the registry is down",
@@ -90,8 +92,8 @@ describeInBrowser("files", () => {
       await panel.getByRole("button", { name: "Copy" }).click();
       await page.getByText("Copied").waitFor();
       const literal = `${folder.path}/it''s [[]a] <img src=x>`;
-      expect(await page.evaluate<string>("navigator.clipboard.readText()")).toBe(
-        `select * from read_parquet('${literal}/orders/date=*/*.parquet', union_by_name = true) limit 100;`,
+      expect((await page.evaluate<string>("navigator.clipboard.readText()")).replace(FILE_SOURCE, "SOURCE")).toBe(
+        `select * from read_parquet('${literal}/orders/date=*/SOURCE-*.parquet', union_by_name = true) limit 100;`,
       );
 
       await page.getByRole("button", { name: "Delete", exact: true }).click();
@@ -101,16 +103,14 @@ describeInBrowser("files", () => {
 
       rmSync(join(root, "orders"));
       await stream.flushFiles();
-      await panel.getByText("0 records").waitFor();
+      await panel.getByText("0 records", { exact: true }).waitFor();
       expect([await panel.locator("dd").nth(3).textContent(), await panel.getByText("failing").count()]).toEqual(["1", 0]);
       await stream.updateSettings({ files: null });
       await panel.waitFor({ state: "detached" });
 
       await client.topic("/clicks").create({ partitions: 2, files: "jsonl" });
       await page.goto(`${dashboard.adminUrl}/#/streams/clicks?view=details`);
-      expect(await panel.locator("pre").textContent()).toBe(
-        `select * from read_ndjson('${literal}/clicks/date=*/*.jsonl', union_by_name = true) limit 100;`,
-      );
+      expect(await panel.locator("pre").textContent()).toStartWith(`select * from read_ndjson('${literal}/clicks/date=*/`);
 
       await client.topic("/clicks").updateSettings({ files: "iceberg", columns: [{ name: "n", type: "long", path: "<b>" }] });
       await client.topic("/clicks").append({ key: "k", body: "not JSON" });

@@ -143,7 +143,11 @@ describeInBrowser("a topic on three nodes", () => {
       expect([...(await positionsOf(page)), ...latest]).toEqual(records.map(({ segment, seq }) => `${segment}:${seq}`));
       await photograph(page, "previous");
       await press(page, "Next");
-      await page.getByText("50 records, the end").waitFor();
+      await page
+        .locator(".record-offset")
+        .getByText(latest[0] ?? "", { exact: true })
+        .waitFor();
+      await page.getByText("50 records; newer ones follow").waitFor();
       expect(await positionsOf(page)).toEqual(latest);
     },
     TEST_MS_MAX,

@@ -1,5 +1,5 @@
 /** Splits the text of the search box into terms such as `key:acme`, conditions and a text. A job must match all of them. */
-import { isCondition } from "../../search/filter.js";
+import { isCondition } from "../../search/terms.js";
 
 const STRING = String.raw`"(?:[^"\\]|\\.)*"`;
 const NAME = "(?:id|key|parent|outcome)";

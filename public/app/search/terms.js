@@ -1,0 +1,71 @@
+/** Turns what was typed into a search's fields, or is in its link, into the parameters of the request. */
+import { formatInstant } from "../format.js";
+import { typedText } from "../typed-values.js";
+
+/** Tells a condition from a text. The node parses it. */
+const CONDITION = /^\s*(\.\S|\[\d+\][.\s=]).*[=<>~]/;
+/** A name, which may be in double quotes, and then perhaps `:` or `=` and a value. */
+const HEADER = /^\s*("[^"]*"|[^:=]*)\s*(?:([:=])(.*))?$/s;
+/** The node's clock is known only to a few seconds. */
+const CLOCK_TOLERANCE_MS = 60_000;
+
+export const isCondition = (text) => CONDITION.test(text);
+
+/** Returns null if there is nothing to match. Throws if no record could match. */
+export function readTerms({ text, key, header }) {
+  if (text + key + header === "") return null;
+  return {
+    key: readText(key, "key"),
+    header: header === "" ? "" : readHeader(header),
+    ...(isCondition(text) ? { where: text } : { text: readText(text, "filter") }),
+  };
+}
+
+function readText(value, noun) {
+  const text = typedText({ value });
+  if (text === "" && value !== "") throw new Error(`The ${noun} has nothing between its quotes. Enter some text, or leave it empty.`);
+  return text;
+}
+
+function readHeader(typed) {
+  const [, typedName, separator, value] = HEADER.exec(typed);
+  const name = typedText({ value: typedName });
+  if (name === "") throw new Error(`The header ${typed} has no name. Enter a name, or name: value.`);
+  if (name.includes("=")) throw new Error(`A search cannot match the header name ${name}, because it has =. Enter it as the filter.`);
+  return separator === undefined ? name : `${name}=${typedText({ value })}`;
+}
+
+/** Returns how a header is read if its colon may have been meant as part of the name, or else null. */
+export function explainHeader(typed) {
+  const [, name, separator, value] = HEADER.exec(typed);
+  if (separator !== ":" || !/^\S/.test(value) || name.startsWith('"')) return null;
+  return `This looks for the header ${name} with the value ${value}. Put a name that has a colon in double quotes.`;
+}
+
+/** Returns the time of a link in Unix milliseconds, which it may also be given in, or NaN if it is none. */
+export function parseTime(text) {
+  const ms = /^\d{5,}$/.test(text) ? Number(text) : Date.parse(text);
+  return new Date(ms).getUTCFullYear() < 9999 ? Math.max(0, ms) : Number.NaN;
+}
+
+/** Returns null if the range has no bounds. Throws if no record could be in it. */
+export function readRange({ since, until }, nowMs) {
+  if (since + until === "") return null;
+  const [sinceMs, untilMs] = [readTime(since, "Since"), readTime(until, "Until")];
+  if (sinceMs !== null && untilMs !== null && sinceMs >= untilMs) {
+    const times = `Since (${formatInstant(sinceMs)}) is not before Until (${formatInstant(untilMs)})`;
+    throw new Error(`${times}, so no record can match. Change one of them.`);
+  }
+  if (sinceMs !== null && sinceMs > nowMs + CLOCK_TOLERANCE_MS) {
+    throw new Error(`Since (${formatInstant(sinceMs)}) is in the future, so no record can match. Enter an earlier time.`);
+  }
+  const format = (ms) => (ms === null ? "" : new Date(ms).toISOString());
+  return { since: format(sinceMs), until: format(untilMs) };
+}
+
+function readTime(text, label) {
+  if (text === "") return null;
+  const ms = parseTime(text);
+  if (Number.isNaN(ms)) throw new Error(`The link has "${text}" for ${label}, which is not a time. Enter one, and search again.`);
+  return ms;
+}

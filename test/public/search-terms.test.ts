@@ -1,0 +1,54 @@
+import { expect, test } from "bun:test";
+import { join } from "node:path";
+
+const { explainHeader, readRange, readTerms } = await import(join(import.meta.dir, "../../public/app/search/terms.js"));
+
+const NOW_MS = Date.parse("2030-01-31T12:00:00Z");
+const termsOf = (typed: object) => readTerms({ text: "", key: "", header: "", ...typed });
+
+test.each([
+  ["src", "src"],
+  ["src: web", "src=web"],
+  ["src:web", "src=web"],
+  ["src = web", "src=web"],
+  ["url: https://example.com/?a=b", "url=https://example.com/?a=b"],
+  ["at=12:30", "at=12:30"],
+  ['"ce:type" = order', "ce:type=order"],
+  ['src: "web "', "src=web "],
+])("the header %p is searched as %p", (header, sent) => {
+  expect(termsOf({ header }).header).toBe(sent);
+});
+
+test("a colon that may be part of a header's name is explained", () => {
+  expect(explainHeader("ce:type=order")).toContain("the header ce with the value type=order");
+  expect(["", "src: web", "src=a:b", '"a:b":c'].map(explainHeader)).toEqual([null, null, null, null]);
+});
+
+test("double quotes keep spaces, and make a condition plain text", () => {
+  expect(termsOf({ key: '"a "', text: '".a = 1"' })).toEqual({ key: "a ", header: "", text: ".a = 1" });
+  expect(termsOf({ text: '.a = "b"' })).toEqual({ key: "", header: "", where: '.a = "b"' });
+});
+
+test.each([
+  [{ header: ": web" }, "has no name"],
+  [{ header: '"a=b": c' }, "cannot match the header name a=b"],
+  [{ key: '""' }, "nothing between its quotes"],
+])("%p is an error", (typed, message) => {
+  expect(() => termsOf(typed)).toThrow(message);
+});
+
+test.each([
+  ["2030-01-02T00:00:00Z", "2030-01-01T00:00:00Z", "is not before Until"],
+  ["2030-01-01T00:00:00Z", "2030-01-01T00:00:00Z", "is not before Until"],
+  ["2030-02-01T00:00:00Z", "", "is in the future"],
+  ["", "yesterday", '"yesterday" for Until, which is not a time'],
+])("the range from %p to %p is an error", (since, until, message) => {
+  expect(() => readRange({ since, until }, NOW_MS)).toThrow(message);
+});
+
+test("a link's times keep their milliseconds, and may be Unix milliseconds", () => {
+  expect(readRange({ since: "2030-01-31T11:59:58.765Z", until: String(NOW_MS) }, NOW_MS)).toEqual({
+    since: "2030-01-31T11:59:58.765Z",
+    until: "2030-01-31T12:00:00.000Z",
+  });
+});
