@@ -182,12 +182,19 @@ export async function rerunJob(name, ref, request) {
   return (await sendJson("POST", `${jobPath(name, ref)}/rerun`, request)).ref;
 }
 
-/** Retries up to 100 jobs, those of a key in order. Returns a `{ status }` for each, or none if a job has no tag yet. */
+/** Retries up to 1,000 jobs, those of a key in order. Returns a `{ status }` for each, or none if a job has no tag yet. */
 export async function retryJobs(name, jobs) {
   if (jobs.some(({ retryTag }) => retryTag === undefined)) return [];
   // Keys that begin alike only lose their concurrency.
   const requests = jobs.map((job) => ({ ref: job.ref, tag: job.retryTag, key: (job.key ?? job.key_b64)?.slice(0, KEY_CHARACTERS_MAX) }));
   return (await sendJson("POST", `${queuePath(name)}/retries`, { requests })).responses;
+}
+
+/** Like `retryJobs`, for cancels with the conditions of `changeJob`. */
+export async function cancelJobs(name, jobs) {
+  if (jobs.some(({ state, retryTag }) => state === "dead" && retryTag === undefined)) return [];
+  const requests = jobs.map(({ ref, state, retryTag }) => ({ ref, state, ...(state === "dead" && { tag: retryTag }) }));
+  return (await sendJson("POST", `${queuePath(name)}/cancels`, { requests })).responses;
 }
 
 /** Cancels the job in whichever state it is. Returns `{ changed, previousState }`. */

@@ -11,7 +11,7 @@ const PHONE_WIDTH = 390;
 type Queue = ReturnType<PicoClient["queue"]>;
 
 const click = (scope: Page | Locator, name: string) => scope.getByRole("button", { name, exact: true }).click();
-const textOf = (page: Page) => page.getByRole("dialog").innerText();
+const textOf = (page: Page) => page.getByRole("dialog").textContent();
 
 /** Makes dead letters of the next `count` jobs. */
 async function reject(queue: Queue, count: number, error: string): Promise<void> {
@@ -91,6 +91,28 @@ describeInBrowser("acting on a queue", () => {
       await reject(queue, 1, "Stripe API error 503");
       await rowPage.getByRole("button", { name: "Redrive 1 matching" }).waitFor();
       await groupPage.getByRole("button", { name: "Redrive 30 matching" }).waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a discard of 150 matches takes one request, and leaves a letter that has died again meanwhile",
+    async () => {
+      const queue = client.queue("imports");
+      await queue.create();
+      const [ref] = await Promise.all(Array.from({ length: 150 }, () => queue.send("row")));
+      await reject(queue, 150, "bad row");
+      const page = await dashboard.open("#/queues/imports?tab=dead&search=row");
+      const cancels: string[] = [];
+      page.on("request", (request) => void (request.url().includes("/cancel") && cancels.push(request.url())));
+      await click(page, "Discard 150 matching");
+      await queue.job(ref ?? "").retry();
+      await reject(queue, 1, "bad row");
+      await page.getByLabel("Type the name").fill("imports");
+      await click(page, "Discard permanently");
+      await page.getByText("Discarded 149 dead letters. 1 had moved on.").waitFor();
+      await page.getByRole("button", { name: "Discard 1 matching" }).waitFor();
+      expect(cancels).toHaveLength(1);
     },
     TEST_MS_MAX,
   );

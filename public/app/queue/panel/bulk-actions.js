@@ -5,7 +5,7 @@ import { confirmByName, openDialog, showToast } from "../../dialogs.js";
 import { checkboxRow, element, setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
 import { errorMessage } from "../../requests.js";
-import { changeJob, findAbandoned, listAllJobs, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
+import { cancelJobs, changeJob, findAbandoned, listAllJobs, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
 import { describeSkippedChildren } from "../dialogs/redrive-report.js";
 import { PROTECTED_TEXT, purgeAndNameReaders } from "../dialogs/removal.js";
 import { keptCopiesNote, WORKFLOW_TEXT } from "../dialogs/what-stays.js";
@@ -18,7 +18,7 @@ import { redriveWithChildren } from "./redrive-with-children.js";
 import { describeSuccesses, resend, selectForResend } from "./resend.js";
 
 const LISTED_ERRORS_MAX = 5;
-const JOB_BY_JOB_TEXT = "This goes job by job, and stops if you close the dialog.";
+const IN_PARTS_TEXT = "This goes in parts, and stops if you close the dialog.";
 
 const changing = (change) => async (name, job) => (await changeJob(name, job, change)).changed;
 
@@ -39,6 +39,7 @@ const RUN = {
   select: (jobs) => jobs.filter((job) => !waitsForOthers(job)),
   left: "waiting for a signal or for children",
   apply: changing("retry"),
+  applyToBatch: retryJobs,
 };
 const CANCEL = {
   verb: "Cancel",
@@ -49,6 +50,7 @@ const CANCEL = {
   isDanger: true,
   warningFor: describeWorkflows,
   apply: changing("cancel"),
+  applyToBatch: cancelJobs,
   withholding: whileWithheld,
 };
 const REDRIVE = {
@@ -72,6 +74,7 @@ const DISCARD = {
   text: "They are removed permanently, with their unfinished children, and can then no longer be redriven. The queue's other jobs stay.",
   isDanger: true,
   apply: changing("cancel"),
+  applyToBatch: cancelJobs,
   makeRunForAll: (name) => async () =>
     showToast(`Discarded ${formatNumberOf(await purgeAndNameReaders(name, { dead: true }), "dead letter")}`),
   withholding: whileWithheld,
@@ -199,7 +202,7 @@ function confirmEach(request, candidates) {
   const left = leftCount > 0 && `${formatNumberOf(leftCount, "job")} ${action.left}`;
   // Taking children along goes letter by letter, so it is preset only if a letter has died in a step or a call.
   const offer = offerChildren(action, { isChecked: jobs.some(({ failedStep }) => failedStep !== undefined) });
-  const progress = element("p", { class: "list-status" }, JOB_BY_JOB_TEXT);
+  const progress = element("p", { class: "list-status" }, IN_PARTS_TEXT);
   const notes = [left && element("p", {}, `This leaves ${left}.`), offer?.node, progress];
   if (request.isPartial) notes.unshift(element("p", {}, `Not every ${noun} has been looked at. Any matches among the others are left.`));
   if (request.state === "dead") notes.unshift(listErrors(jobs));

@@ -1,4 +1,4 @@
-/** Applies an action of `bulk-actions.js` job by job, for as long as its dialog is open. */
+/** Applies an action of `bulk-actions.js` in batches or job by job, for as long as its dialog is open. */
 import { showToast } from "../../dialogs.js";
 import { setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
@@ -6,7 +6,7 @@ import { mapLimited } from "../../map-limited.js";
 import { waitingOutLimits } from "../../requests.js";
 
 const BATCH_JOBS_MIN = 3;
-const BATCH_JOBS_MAX = 100;
+const BATCH_JOBS_MAX = 1000;
 
 /** Returns lists of jobs. Those of one list must be taken in turn. */
 function lanesOf({ keepsOrder }, jobs) {

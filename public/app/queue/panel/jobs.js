@@ -29,8 +29,6 @@ import { Visibility } from "./visibility.js";
 
 /** While jobs keep failing, a count on every poll would read megabytes each time, and move the groups under the pointer. */
 const SURVEY_INTERVAL_MS = 15_000;
-/** For this long after an action, the count follows every change, because the user is waiting for the outcome. */
-const AFTER_ACTION_MS = 60_000;
 
 /** The queue's own list of finished jobs has nothing that a filter could match. */
 const NO_VIEW = { start: () => {}, content: () => ({ jobs: [], error: null, isLoading: false, back: null, forward: null }) };
@@ -53,7 +51,6 @@ export function makeJobs(name, { refresh, navigate, signal }) {
   /** The queue's description when that count began. */
   let surveyed = null;
   let nextSurveyAtMs = 0;
-  let actedAtMs = 0;
   /** By search or count, once the user has acted on its jobs. */
   const followUps = new WeakMap();
   let view = NO_VIEW;
@@ -77,7 +74,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
       const isOutdated = surveyed.dead !== queue.dead || surveyed.failed !== queue.failed;
       const isEmptied = queue.dead === 0 || (survey.jobs.length === 0 && survey.scan.scanned > 0);
       const mayRepeat = !survey.isRunning && route.error === "" && (survey.scan.pageCount === 1 || isEmptied);
-      const isDue = Date.now() >= nextSurveyAtMs || Date.now() < actedAtMs + AFTER_ACTION_MS || isEmptied || survey.jobs.length === 0;
+      const isDue = Date.now() >= nextSurveyAtMs || isEmptied || survey.jobs.length === 0;
       if (!isOutdated || !mayRepeat || !isDue) return;
     }
     surveyed = queue;
@@ -113,7 +110,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
   /** The jobs may be in any tab by now, so the matches of the others are out of date. No jobs stands for all of the tab. */
   const onChanged = async (jobs) => {
     const isFew = jobs.length > 0 && jobs.length <= FOLLOWED_JOBS_MAX;
-    actedAtMs = Date.now();
+    nextSurveyAtMs = 0;
     searches.clear(currentState());
     if (isFew) await followUpOf(shownSearch())?.follow(jobs);
     await refresh();
@@ -126,7 +123,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     if (searches === null) return;
     isDropped = searches.covers(currentState());
     searches.clear();
-    actedAtMs = Date.now();
+    nextSurveyAtMs = 0;
     void followUpOf(survey)?.follow(jobs);
     if (isDropped && !visibility.isHidden) openView();
   };

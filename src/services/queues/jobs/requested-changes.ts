@@ -76,7 +76,7 @@ class JobEffects implements Effects {
 /** Returns the job as it was before, or null if it had ended. */
 function apply({ jobs, workflows }: ChangingQueue, origin: JobOrigin, kind: ChangeKind, options: ChangeOptions): Promise<Job | null> {
   const { action, state, tag: retryTag } = kind;
-  if (state !== undefined) return jobs.cancelInState(origin, state, options);
+  if (state !== undefined) return jobs.cancelInState(origin, state, options, retryTag);
   // `endSleeps` calls this when it writes to the job's steps. After that, a failure must be reported as `unknown_outcome`, because a
   // repeat of the request could end the job's next sleep too.
   const onStored = (): void => {
@@ -88,8 +88,8 @@ function apply({ jobs, workflows }: ChangingQueue, origin: JobOrigin, kind: Chan
 
 function describeChange(job: Job | null, { action, state, tag }: ChangeKind): JobChange {
   if (job === null) return { changed: false, previousState: "done" };
-  if (state !== undefined) return { changed: job.state === state, previousState: job.state };
   if (tag !== undefined) return { changed: retryTagOf(job) === tag, previousState: job.state };
+  if (state !== undefined) return { changed: job.state === state, previousState: job.state };
   return describeUnconditional(action, job.state);
 }
 

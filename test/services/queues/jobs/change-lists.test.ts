@@ -28,6 +28,18 @@ describe.each([
     return { queue, elsewhere: otherVersion === undefined ? new JobRequests(cluster, other) : queue };
   }
 
+  test("a cancel with a tag discards only that dead letter", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, elsewhere } = await start(cluster);
+    await queue.post();
+    await queue.rejectAll();
+    const [{ ref, retryTag }] = await list(queue, "dead");
+    const discard = (tag: string) => change(elsewhere, "/cancels", [{ ref, state: "dead", tag }]);
+    expect(await discard("dead-0")).toEqual([{ status: "unchanged", previousState: "dead" }]);
+    expect(await discard(retryTag)).toEqual([{ status: "changed", previousState: "dead" }]);
+    expect(await list(queue, "dead")).toEqual([]);
+  });
+
   test("each cancel has its own outcome, and has the effects of a single one", async () => {
     await using cluster = new PayloadCluster();
     const { queue, elsewhere } = await start(cluster);

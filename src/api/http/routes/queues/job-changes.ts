@@ -1,7 +1,7 @@
 /** The routes that cancel or retry a list of jobs. Each single request would wait for a write, and read its job by itself. */
 
 import { Type as t } from "@sinclair/typebox";
-import { PicoError } from "../../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import type { Act } from "../../../../services/audit/acts.ts";
 import { mayHaveTakenEffect } from "../../../../services/audit/audit-log.ts";
 import type { JobChange, ListedChange, ListedOutcome } from "../../../../services/queues/definitions/queue-service.ts";
@@ -29,7 +29,11 @@ const Retry = t.Object(
   { $id: "JobRetryBatchItem", additionalProperties: false },
 );
 const Cancel = t.Object(
-  { ref: Ref, state: t.Optional(OneOf(LISTED_STATES, "The job is left alone if it is in another state")) },
+  {
+    ref: Ref,
+    state: t.Optional(OneOf(LISTED_STATES, "The job is left alone if it is in another state")),
+    tag: t.Optional(t.String({ description: "A dead letter's `retryTag`. The job is left alone if it has been redriven since" })),
+  },
   { $id: "JobCancelBatchItem", additionalProperties: false },
 );
 const Outcome = t.Object(
@@ -123,13 +127,19 @@ export const cancelMany = route({
   responses: responsesOf("JobCancelBatchResponse"),
   async handle(call) {
     const { requests } = await call.body();
-    const changes = requests.map(({ ref, state }): ListedChange => ({ action: "cancel", ref, state }));
+    const changes = requests.map(toCancel);
     // As for a single cancel, a job that has ended gets a line too, because the cancel frees its id.
     return changeAll(call, changes, (completed) =>
       completed.map(({ ref }) => ({ act: "cancel_job", name: call.params.queue, detail: ref })),
     );
   },
 });
+
+function toCancel({ ref, state, tag }: Document<typeof Cancel>): ListedChange {
+  if (tag === undefined) return { action: "cancel", ref, state };
+  if (state !== "dead") throw invalidBody(`the cancel of ${ref} has a tag, which only applies to a dead letter; set its state to "dead"`);
+  return { action: "cancel", ref, state, tag };
+}
 
 /** `actsOf` returns the acts for the audit log. A change whose outcome is unknown always gets a line of its own. */
 async function changeAll(
