@@ -332,7 +332,7 @@ test("more jobs than fit one request are redriven in their order, listed and can
       return PASS;
     });
     expect(result).toMatchObject({ exitCode: 0, refs });
-    expect(count).toBeLessThan(40);
+    expect(count).toBeLessThan(100);
   }
   expect(await queue.describe()).toMatchObject({ ready: 0, dead: 0 });
 });

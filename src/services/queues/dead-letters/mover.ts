@@ -30,6 +30,7 @@ import { BatchAppender } from "../core/batch-appender.ts";
 import type { OtherQueues, QueueContext } from "../core/context.ts";
 import { jobOfDeadLetter } from "../core/endings/ending-job.ts";
 import { endJobs } from "../core/endings/endings.ts";
+import { MissedTurn } from "../core/turn.ts";
 import { isErasedLetter } from "../definitions/erased-letters.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { MoveBatch } from "../state/format/record.ts";
@@ -62,6 +63,11 @@ interface AppendOutcome {
 export class DeadLetterMover extends BatchAppender<MoveBatch> {
   /** The moves that are not in a batch yet, oldest first. */
   readonly #waiting = new Set<Move>();
+  /** The latest move of each sequence, and for each move the one before it in its sequence. */
+  readonly #latestInSequence = new WeakMap<object, Move>();
+  readonly #predecessors = new WeakMap<Move, Move>();
+  /** The moves that have been left out of their batch, because their predecessor has failed. */
+  readonly #dropped = new WeakSet<Move>();
   /** The moves in the unfinished batch. It is empty if an earlier coordinator began that batch. */
   #movesInBatch: readonly Move[] = [];
   /** The records of a batch that has had no attempt yet. A repeat reads them again. */
@@ -98,13 +104,17 @@ export class DeadLetterMover extends BatchAppender<MoveBatch> {
     return this.#unfinished?.streamId === streamId && this.#unfinished.offsets.includes(offset);
   }
 
-  /** Resolves when the dead letters have been moved and withdrawn. If it throws, they may still be moved later. */
-  async move(move: Move): Promise<void> {
-    const { ledger } = this.context;
+  /**
+   * Resolves when the dead letters have been moved and withdrawn. If it throws, they may still be moved later. Moves with the same
+   * `sequence` must not overtake each other, so once one has failed, those that wait behind it throw `MissedTurn`.
+   */
+  async move(move: Move, sequence?: object): Promise<void> {
+    if (sequence !== undefined) this.#addToSequence(move, sequence);
     this.#waiting.add(move);
     try {
       while (this.#waiting.has(move) || this.#movesInBatch.includes(move)) {
         const error = await this.#attempt();
+        if (this.#dropped.has(move)) throw new MissedTurn();
         if (error === null) continue;
         // The failed batch did not include this move. Try again, unless that batch is still in the way.
         if (this.#waiting.has(move)) {
@@ -113,11 +123,23 @@ export class DeadLetterMover extends BatchAppender<MoveBatch> {
         }
         // The failed batch included this move. But the source may have rejected only the dead letters of other moves, so this one fails
         // only if the batch is unfinished, or some of its own dead letters are left.
-        if (this.hasUnfinishedBatch || move.letters.some(({ offset }) => !ledger.hasTaken(move.streamId, offset))) throw error;
+        if (this.hasUnfinishedBatch || this.#hasLettersLeft(move)) throw error;
       }
     } finally {
       this.#waiting.delete(move);
+      // The chain would otherwise keep all records of the sequence in memory.
+      this.#predecessors.delete(move);
     }
+  }
+
+  #addToSequence(move: Move, sequence: object): void {
+    const predecessor = this.#latestInSequence.get(sequence);
+    if (predecessor !== undefined) this.#predecessors.set(move, predecessor);
+    this.#latestInSequence.set(sequence, move);
+  }
+
+  #hasLettersLeft({ streamId, letters }: Move): boolean {
+    return letters.some(({ offset }) => !this.context.ledger.hasTaken(streamId, offset));
   }
 
   /** Finishes the batch that a failure has left, if there is one. Throws `unavailable` if it is still unfinished after another attempt. */
@@ -174,6 +196,12 @@ export class DeadLetterMover extends BatchAppender<MoveBatch> {
     let count = 0;
     let sizeBytes = 0;
     for (const move of this.#waiting) {
+      const predecessor = this.#predecessors.get(move);
+      if (predecessor !== undefined && !moves.includes(predecessor) && this.#hasLettersLeft(predecessor)) {
+        this.#dropped.add(move);
+        this.#waiting.delete(move);
+        continue;
+      }
       count += move.letters.length;
       for (const letter of move.letters) sizeBytes += sizeOf(letter);
       const [first] = moves;

@@ -6,6 +6,7 @@
  */
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
+import { MissedTurn, Turn } from "../core/turn.ts";
 import type { JobChange, ListedChange, ListedOutcome } from "../definitions/queue-service.ts";
 
 /** After this time, no further slice begins, and no change that has had to wait for its turn. */
@@ -15,13 +16,8 @@ interface ChangeListDeps<Change> {
   readonly clock: Pick<Clock, "monotonicMs" | "soon">;
   /** Returns the number of changes in the next slice. */
   readonly sliceSize: () => number;
-  /** Changes one job. It may look the job up at once, but must await `waitForTurn` before it changes anything, and not catch its error. */
-  readonly apply: (change: Change, waitForTurn: () => Promise<void>) => Promise<JobChange>;
-}
-
-/** Ends a change whose turn will not come. */
-class Skipped extends Error {
-  override readonly name = "Skipped";
+  /** Changes one job. It may look the job up at once, but must wait for its turn before it changes anything. */
+  readonly apply: (change: Change, turn: Turn) => Promise<JobChange>;
 }
 
 export async function runChangeList<Change extends ListedChange>(
@@ -29,39 +25,33 @@ export async function runChangeList<Change extends ListedChange>(
   { clock, sliceSize, apply }: ChangeListDeps<Change>,
 ): Promise<ListedOutcome[]> {
   const deadlineMs = clock.monotonicMs() + LIST_MS;
-  /** For each key, resolves once its changes so far have ended, with whether all have succeeded. */
-  const progressByKey = new Map<string, Promise<boolean>>();
+  const isTooLate = (): boolean => clock.monotonicMs() >= deadlineMs;
+  const latestTurns = new Map<string, Turn>();
+  const startedRefs = new Set<string>();
 
-  const run = async (change: Change, earlier: Promise<boolean> | undefined): Promise<ListedOutcome> => {
-    const waitForTurn = async (): Promise<void> => {
-      if (earlier !== undefined && (!(await earlier) || clock.monotonicMs() >= deadlineMs)) throw new Skipped();
-    };
+  const run = async (change: Change): Promise<ListedOutcome> => {
+    // Without a key, only a job that is listed twice waits.
+    const key = change.key ?? change.ref;
+    const turn = new Turn(latestTurns.get(key), isTooLate);
+    latestTurns.set(key, turn);
     try {
-      return await apply(change, waitForTurn);
+      if (startedRefs.has(change.ref)) await turn.waitUntilApplied();
+      startedRefs.add(change.ref);
+      const outcome = await apply(change, turn);
+      turn.end({ hasFailed: false });
+      return outcome;
     } catch (error) {
-      if (error instanceof Skipped) return null;
+      turn.end({ hasFailed: true });
+      if (error instanceof MissedTurn) return null;
       if (!isPicoError(error)) throw error;
       return { error: { code: error.code, message: error.message, details: error.details } };
     }
   };
 
-  const start = (change: Change): Promise<ListedOutcome> => {
-    // Without a key, only a job that is listed twice waits.
-    const key = change.key ?? change.ref;
-    const earlier = progressByKey.get(key);
-    const running = run(change, earlier);
-    const progress = running.then(
-      (outcome) => isJobChange(outcome) && (earlier ?? true),
-      () => false,
-    );
-    progressByKey.set(key, progress);
-    return running;
-  };
-
   const outcomes: ListedOutcome[] = [];
-  while (outcomes.length < changes.length && clock.monotonicMs() < deadlineMs) {
+  while (outcomes.length < changes.length && !isTooLate()) {
     const slice = changes.slice(outcomes.length, outcomes.length + sliceSize());
-    for (const result of await Promise.allSettled(slice.map(start))) {
+    for (const result of await Promise.allSettled(slice.map(run))) {
       if (result.status === "rejected") throw result.reason;
       outcomes.push(result.value);
     }

@@ -39,10 +39,10 @@ export function changeJobs(queue: ChangingQueue, changes: readonly ListedChange[
     const outcomes = await runChangeList(changes, {
       clock: context.clock,
       sliceSize: () => context.records.concurrentLookupsMax,
-      async apply(change, waitForTurn) {
+      async apply(change, turn) {
         const ofJob = new JobEffects(effects);
         try {
-          const job = await apply(queue, requireOwnRef(change.ref, prefix), change, { effects: ofJob, waitForTurn });
+          const job = await apply(queue, requireOwnRef(change.ref, prefix), change, { effects: ofJob, turn });
           hasAnyOutput ||= hasOutput(job);
           return describeChange(job, change);
         } catch (error) {

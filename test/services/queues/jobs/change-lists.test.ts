@@ -94,6 +94,37 @@ test("a thousand retries of one key, and a thousand cancels, share their reads",
   expect(await (await queue.restart()).call("GET", "")).toMatchObject({ ready: 0, dead: 0 });
 });
 
+/** Returns the retries of dead letters that have one key, and that a redrive moves out of a dead-letter queue. */
+async function startWithMoves(cluster: PayloadCluster, count: number) {
+  const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
+  await new JobRequests(cluster, queue.node, "failed").call("PUT", "", {});
+  const bodies = Array.from({ length: count }, (_, at) => String(at));
+  await queue.sendAll(bodies);
+  await queue.rejectAll();
+  const requests = (await list(queue, "dead")).map(({ ref, retryTag }) => ({ ref, tag: retryTag, key: "one" }));
+  return { queue, bodies, requests };
+}
+
+test("the moves of one key share their appends, and a letter that is listed twice is moved once", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, bodies, requests } = await startWithMoves(cluster, 250);
+  using appends = spyOn(ClusterStreams.prototype, "appendCopies");
+  const statuses = (await change(queue, "/retries", [requests[0], ...requests])).map(({ status }) => status);
+  expect(statuses).toEqual(["changed", "unchanged", ...Array(249).fill("changed")]);
+  expect(appends.mock.calls.length).toBeLessThan(125);
+  expect((await queue.receive({ max: 1000 })).map(({ body }) => body)).toEqual(bodies);
+});
+
+test("no move overtakes an earlier one of its key that the source has refused", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, bodies, requests } = await startWithMoves(cluster, 150);
+  using _appends = spyOn(ClusterStreams.prototype, "appendCopies").mockImplementationOnce(() => Promise.reject(unavailable("busy")));
+  expect((await queue.fetch("POST", "/retries", { requests })).ok).toBe(false);
+  expect(await list(queue, "dead")).toHaveLength(150);
+  await change(queue, "/retries", requests);
+  expect((await queue.receive({ max: 1000 })).map(({ body }) => body)).toEqual(bodies);
+});
+
 test("a change that fails after an effect says that it may have taken effect", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
