@@ -14,5 +14,5 @@ test("the query of a topic selects the files of its own segments", () => {
 
 test("the rows of removed segments are selected by the time of their append", () => {
   const query = duckDbQuery(configOf(["timestamp"]), { sources: ["5f0c2a9e-7"], removedSourcesSinceMs: 1000 });
-  expect(query).toEndWith(`'^5f0c2a9e-(7)-') or epoch_ms(pico_timestamp::timestamp) >= 1000 limit 100;`);
+  expect(query).toEndWith(`'^5f0c2a9e-(7)-') or epoch_ms(pico_timestamp) >= 1000 limit 100;`);
 });

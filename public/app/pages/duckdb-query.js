@@ -16,7 +16,7 @@ export function duckDbQuery({ files: format, filesStatus: { location, prefixedCo
   const ids = sources.map((source) => source.slice(cluster.length + 1));
   const conditions = [`regexp_matches(parse_filename(pico_file), '^${cluster}-(${ids.join("|")})-')`];
   if (removedSourcesSinceMs !== null) {
-    conditions.push(`epoch_ms(${nameOf("timestamp")}::timestamp) >= ${removedSourcesSinceMs}`);
+    conditions.push(`epoch_ms(${nameOf("timestamp")}) >= ${removedSourcesSinceMs}`);
   }
   return `${read(`${cluster}-`, ", filename = 'pico_file'")}\nwhere ${conditions.join(" or ")} limit 100;`;
 }

@@ -151,7 +151,7 @@ describeInBrowser("actions", () => {
       const trim = page.getByRole("dialog").getByRole("button", { name: "Trim" });
       expect(await trim.isDisabled()).toBe(true);
       await page.getByLabel("First offset to keep").fill("2");
-      for (const wrong of ["made/here", "/made/her", "/Made/here", "/made/here "]) {
+      for (const wrong of ["made/here", "/made/her", "/Made/here", "/made/here/"]) {
         await page.getByLabel("Type the name").fill(wrong);
         expect(await trim.isDisabled()).toBe(true);
       }
