@@ -4,7 +4,8 @@ import { isJson } from "../../../lib/encoding/json-text.ts";
 import { ExportedRows, findExportNames, noteUnrecognisedExport } from "../input/exported-row.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
 import type { FileRow, ReadContext } from "../input/reader.ts";
-import type { CsvDialect, CsvRow } from "./csv-rows.ts";
+import { type CsvDialect, quotedLength } from "./csv-dialect.ts";
+import type { CsvRow } from "./csv-rows.ts";
 
 /** DuckDB writes a list of structs, and puts a member in quotes only if it has special characters. */
 const MEMBER = String.raw`('(?:[^'\\]|\\.)*'|[^',{}]*)`;
@@ -51,7 +52,7 @@ function withNulls({ cells, raw = "" }: CsvRow, dialect: CsvDialect): (string | 
   let at = 0;
   return cells.map((cell) => {
     const isQuoted = raw[at] === '"';
-    at += (isQuoted ? cell.replaceAll('"', '""').length + 2 : cell.length) + delimiter.length;
+    at += (isQuoted ? quotedLength(cell) : cell.length) + delimiter.length;
     return isQuoted ? cell : cell || null;
   });
 }

@@ -6,7 +6,8 @@ import type { InputFile } from "../input/input-file.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
 import type { ReadContext } from "../input/reader.ts";
 import { textLines } from "../input/text-lines.ts";
-import { type CsvDialect, csvRows } from "./csv-rows.ts";
+import type { CsvDialect } from "./csv-dialect.ts";
+import { csvRows } from "./csv-rows.ts";
 
 /** The UUID is the same for all files of one write. */
 const SPARK_NAME = /^part-\d+-(?:tid-\d+-)?([\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12})/;

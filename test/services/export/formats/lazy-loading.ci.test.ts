@@ -9,7 +9,7 @@ async function librariesAfter(code: string): Promise<string[]> {
   });
   const modules = await child.stdout.text();
   expect(await child.exited).toBe(0);
-  return ["csv-parse", "hyparquet"].filter((name) => modules.includes(`node_modules/${name}`));
+  return ["papaparse", "hyparquet"].filter((name) => modules.includes(`node_modules/${name}`));
 }
 
 test("the program and the server load no file format library until one is needed", async () => {
