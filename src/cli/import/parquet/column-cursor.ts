@@ -34,6 +34,8 @@ export class ColumnCursor {
   /** The entries, with or without a value, in the pages that are not loaded yet. */
   #unloadedCount: number;
   #dictionary: DecodedArray = [];
+  /** The text of each value of the dictionary that has been formatted. */
+  #dictionaryTexts: (string | undefined)[] = [];
   #values: DecodedArray = [];
   #isDictionaryEncoded = false;
   #definitions: ArrayLike<number> = [];
@@ -79,6 +81,16 @@ export class ColumnCursor {
     return value;
   }
 
+  /** Like `take`, but returns the value's text. A value of the dictionary is formatted only once, so `format` must always be the same. */
+  takeFormatted(format: (value: PhysicalValue) => string): string | null {
+    const value = this.take();
+    if (value === null) return null;
+    if (!this.#isDictionaryEncoded) return format(value);
+    const index: number = this.#values[this.#value - 1];
+    this.#dictionaryTexts[index] ??= format(value);
+    return this.#dictionaryTexts[index];
+  }
+
   #load(): void {
     while (this.#entry === this.#entryCount) {
       if (this.#unloadedCount <= 0) throw new Error("a column has fewer values than the file has rows");
@@ -118,6 +130,7 @@ export class ColumnCursor {
       const { buffer, byteOffset, length } = decompressed();
       const reader = { view: new DataView(buffer, byteOffset, length), offset: 0 };
       this.#dictionary = readPlain(reader, type, dictionary.num_values, element.type_length);
+      this.#dictionaryTexts = new Array(this.#dictionary.length);
       return;
     }
     const data = version1 ?? version2;

@@ -26,7 +26,9 @@ export function fieldReader(node: SchemaTree, parents: readonly SchemaTree[], op
   const { cursors, read } = valueReader(node, path, open, shape);
   const [first] = cursors;
   const { repetition_type: repetition } = node.element;
-  if (repetition === "REQUIRED" || first === undefined) return { cursors, read };
+  // A column yields its own nulls.
+  const isOptionalColumn = repetition === "OPTIONAL" && node.children.length === 0;
+  if (repetition === "REQUIRED" || isOptionalColumn || first === undefined) return { cursors, read };
   const levels = path.slice(1).map(({ element }) => element.repetition_type);
   const definitionLevel = levels.filter((level) => level !== "REQUIRED").length;
   const repetitionLevel = levels.filter((level) => level === "REPEATED").length;
@@ -54,11 +56,7 @@ function valueReader(node: SchemaTree, path: SchemaTree[], open: OpenColumn, sha
   if (child === undefined) {
     const cursor = open(path);
     const format = scalarFormat(element);
-    const read = (): string => {
-      const value = cursor.take();
-      return value === null ? "null" : format(value);
-    };
-    return { cursors: [cursor], read };
+    return { cursors: [cursor], read: () => cursor.takeFormatted(format) ?? "null" };
   }
   const annotation = element.logical_type?.type ?? element.converted_type;
   if (annotation === "VARIANT") {

@@ -13,12 +13,15 @@ export class InvalidScalar extends Error {
 export type ScalarFormat = (value: PhysicalValue) => string;
 
 const NANOSECONDS: Readonly<Record<TimeUnit, bigint>> = { MILLIS: 1_000_000n, MICROS: 1000n, NANOS: 1n };
-const SECOND_NS = 1_000_000_000n;
-const DAY_NS = 86_400n * SECOND_NS;
+const SECOND_NS = 1_000_000_000;
+const DAY_NS = BigInt(86_400 * SECOND_NS);
 /** The Julian day of 1970-01-01. An INT96 timestamp is a Julian day and the nanoseconds in it. */
 const UNIX_EPOCH_DAY = 2_440_588n;
 /** The range of `Date`. DuckDB stores `infinity` as the largest integer. */
-const DAYS_MAX = 100_000_000n;
+const DAYS_MAX = 100_000_000;
+
+/** Neighbouring rows often have the same day. */
+let lastDay = { days: 0, text: "1970-01-01" };
 
 export function scalarFormat(element: SchemaElement): ScalarFormat {
   const { type, logical_type: logical, converted_type: converted } = element;
@@ -39,7 +42,7 @@ export function scalarFormat(element: SchemaElement): ScalarFormat {
     case "DECIMAL":
       return (value) => formatDecimal(value, element.scale ?? 0);
     case "DATE":
-      return (value) => `"${formatDay(integerOf(value))}"`;
+      return (value) => `"${formatDay(Number(integerOf(value)))}"`;
     case "TIMESTAMP_MILLIS":
       return timestampFormat("MILLIS", true);
     case "TIMESTAMP_MICROS":
@@ -49,10 +52,7 @@ export function scalarFormat(element: SchemaElement): ScalarFormat {
     case "TIME_MICROS":
       return timeFormat("MICROS", false);
     case "UUID":
-      return (value) =>
-        `"${bytesOf(value)
-          .toHex()
-          .replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-")}"`;
+      return formatUuid;
     case "FLOAT16":
       return (value) => formatFloat(shortestFloat(viewOf(value).getFloat16(0, true), Math.f16round));
     case "INTERVAL":
@@ -70,6 +70,11 @@ function formatJson(value: PhysicalValue): string {
   return toJsonLine(text);
 }
 
+function formatUuid(value: PhysicalValue): string {
+  const hex = bytesOf(value).toHex();
+  return `"${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20)}"`;
+}
+
 function formatFloat(value: number): string {
   return Number.isFinite(value) ? String(value) : `"${value}"`;
 }
@@ -85,7 +90,7 @@ function timestampFormat(unit: TimeUnit, isUtc: boolean): ScalarFormat {
 }
 
 function timeFormat(unit: TimeUnit, isUtc: boolean): ScalarFormat {
-  return (value) => `"${formatTime(integerOf(value) * NANOSECONDS[unit])}${isUtc ? "Z" : ""}"`;
+  return (value) => `"${formatTime(Number(integerOf(value) * NANOSECONDS[unit]))}${isUtc ? "Z" : ""}"`;
 }
 
 function formatInt96(value: PhysicalValue): string {
@@ -94,24 +99,30 @@ function formatInt96(value: PhysicalValue): string {
 }
 
 function formatTimestamp(nanoseconds: bigint, isUtc: boolean): string {
-  const inDay = ((nanoseconds % DAY_NS) + DAY_NS) % DAY_NS;
-  const day = formatDay((nanoseconds - inDay) / DAY_NS);
-  return day.endsWith("infinity") ? `"${day}"` : `"${day}T${formatTime(inDay)}${isUtc ? "Z" : ""}"`;
+  const remainder = nanoseconds % DAY_NS;
+  const inDay = remainder < 0n ? remainder + DAY_NS : remainder;
+  const day = formatDay(Number((nanoseconds - inDay) / DAY_NS));
+  return day.endsWith("infinity") ? `"${day}"` : `"${day}T${formatTime(Number(inDay))}${isUtc ? "Z" : ""}"`;
 }
 
-function formatDay(days: bigint): string {
-  if (days > DAYS_MAX || days < -DAYS_MAX) return days < 0n ? "-infinity" : "infinity";
-  return new Date(Number(days) * 86_400_000).toISOString().slice(0, -"T00:00:00.000Z".length);
+function formatDay(days: number): string {
+  if (Math.abs(days) > DAYS_MAX) return days < 0 ? "-infinity" : "infinity";
+  if (days !== lastDay.days) lastDay = { days, text: new Date(days * 86_400_000).toISOString().slice(0, -"T00:00:00.000Z".length) };
+  return lastDay.text;
 }
 
 /** The fraction has 0, 3, 6 or 9 digits, so the same time reads the same in every unit. */
-function formatTime(nanoseconds: bigint): string {
-  const seconds = Number(nanoseconds / SECOND_NS);
-  const clock = [seconds / 3600, (seconds / 60) % 60, seconds % 60].map((part) => String(Math.floor(part)).padStart(2, "0")).join(":");
-  const fraction = String(nanoseconds % SECOND_NS)
-    .padStart(9, "0")
-    .replace(/(?:000)+$/, "");
-  return fraction === "" ? clock : `${clock}.${fraction}`;
+function formatTime(nanoseconds: number): string {
+  const seconds = Math.trunc(nanoseconds / SECOND_NS);
+  const clock = `${padded(seconds / 3600, 2)}:${padded((seconds / 60) % 60, 2)}:${padded(seconds % 60, 2)}`;
+  const fraction = nanoseconds % SECOND_NS;
+  if (fraction === 0) return clock;
+  if (fraction % 1_000_000 === 0) return `${clock}.${padded(fraction / 1_000_000, 3)}`;
+  return `${clock}.${fraction % 1000 === 0 ? padded(fraction / 1000, 6) : padded(fraction, 9)}`;
+}
+
+function padded(value: number, digits: number): string {
+  return String(Math.floor(value)).padStart(digits, "0");
 }
 
 /** Returns an ISO 8601 duration. */
