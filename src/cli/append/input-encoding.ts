@@ -64,8 +64,17 @@ export class InputDecoder {
     throw new InvalidInput(problem, { kind: "decode", line });
   }
 
+  /** Whether `toUtf8` would return the bytes as they are. */
+  isCleanUtf8(bytes: Uint8Array): boolean {
+    return this.encoding !== "windows-1252" && !this.#hasRefusedNul(bytes) && isUtf8(bytes);
+  }
+
   /** Text has no NUL bytes unless `--encoding` is given, because UTF-16 without a mark is often valid UTF-8 as well. */
   refuseNul(bytes: Uint8Array, subject: string, line: number): void {
-    if (!this.#allowsNul && bytes.includes(0)) throw new InvalidInput(`${subject} has a NUL byte`, { kind: "nul", line });
+    if (this.#hasRefusedNul(bytes)) throw new InvalidInput(`${subject} has a NUL byte`, { kind: "nul", line });
+  }
+
+  #hasRefusedNul(bytes: Uint8Array): boolean {
+    return !this.#allowsNul && bytes.includes(0);
   }
 }

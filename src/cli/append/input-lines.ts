@@ -51,10 +51,21 @@ export class InputLines {
     const decoder = this.#decoder;
     try {
       for (const part of decoder.isUtf16 ? this.#convertUtf16(decoder, bytes, isEnd) : [bytes]) {
-        for (const line of this.#splitter.split(this.#skipLines(part))) yield this.#check(decoder, line);
+        const unread = this.#skipLines(part);
+        // One check of all lines is much faster than one of each. It does not cover the first, which may have begun in an earlier chunk.
+        const areOthersClean = decoder.isCleanUtf8(unread.subarray(unread.indexOf(LINE_FEED) + 1, unread.lastIndexOf(LINE_FEED) + 1));
+        let isClean = false;
+        for (const line of this.#splitter.split(unread)) {
+          this.#number += 1;
+          yield isClean ? line : this.#check(decoder, line);
+          isClean = areOthersClean;
+        }
       }
       const rest = isEnd ? this.#splitter.rest() : null;
-      if (rest !== null) yield this.#check(decoder, rest);
+      if (rest !== null) {
+        this.#number += 1;
+        yield this.#check(decoder, rest);
+      }
       if (isEnd) this.#checkFromLineReached();
     } catch (error) {
       if (!(error instanceof LineTooLong)) throw error;
@@ -107,7 +118,6 @@ export class InputLines {
   }
 
   #check(decoder: InputDecoder, bytes: Uint8Array): Uint8Array {
-    const line = ++this.#number;
-    return decoder.toUtf8(bytes, `line ${line}`, line);
+    return decoder.toUtf8(bytes, `line ${this.#number}`, this.#number);
   }
 }

@@ -16,7 +16,7 @@ import type { AppendAcks } from "./acks.ts";
 import type { AppendHints } from "./hints.ts";
 import { CLI_LINE_BYTES_MAX, InputLines, type InputOptions } from "./input-lines.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
-import { JsonValues } from "./json-values.ts";
+import { isEmptyArray, JsonValues } from "./json-values.ts";
 import { type KeySource, keyOfValue } from "./record-key.ts";
 import { type TimeSource, timeOfValue } from "./record-time.ts";
 
@@ -96,9 +96,12 @@ export class AppendRun {
       for (;;) {
         const count = await this.#read(buffer);
         this.#options.acks.recordRead(count);
-        for (const line of this.#lines.split(buffer.subarray(0, count))) {
+        for (const given of this.#lines.split(buffer.subarray(0, count))) {
+          const line = this.#options.cleanLine === undefined ? given : this.#options.cleanLine(given);
+          if (line === null) continue;
+          this.#producer ??= await this.#open(line);
           const isWholeInput = count === 0 && this.#lines.number === 1;
-          await this.#write(line, { isWholeInput });
+          await this.#write(this.#producer, line, { isWholeInput });
         }
         if (count === 0) break;
         this.#advanceResumeLine();
@@ -129,16 +132,13 @@ export class AppendRun {
   }
 
   /** Still writes after an interrupt, which only stops reading. A failed producer rejects the line itself. */
-  async #write(given: Uint8Array, { isWholeInput }: { readonly isWholeInput: boolean }): Promise<void> {
-    const line = this.#options.cleanLine === undefined ? given : this.#options.cleanLine(given);
-    if (line === null) return;
-    this.#producer ??= await this.#open(line);
+  #write(producer: LineProducer, line: Uint8Array, { isWholeInput }: { readonly isWholeInput: boolean }): Promise<void> {
     if (isWholeInput && this.#json === null && this.#options.refusesCarriageReturnEndings === true) refuseCarriageReturnEndings(line);
     const lastLine = this.#lines.number;
     const firstLine = this.#json?.openLine ?? lastLine;
     const record = this.#json === null ? line : this.#json.add(line, lastLine);
-    if (record === null) return;
-    if (!this.#options.allowsEmptyRecords && (record.length === 0 || this.#json?.isEmptyArray)) {
+    if (record === null) return Promise.resolve();
+    if (!this.#options.allowsEmptyRecords && (record.length === 0 || (this.#json !== null && isEmptyArray(record)))) {
       const what = record.length === 0 ? "is empty" : "has an empty array";
       throw new InvalidInput(`line ${lastLine} ${what}: Durable Streams has no empty records`, { kind: "skip", lastLine });
     }
@@ -148,7 +148,7 @@ export class AppendRun {
     const eventTime = "field" in time ? timeOfValue(utf8Decoder.decode(record), time.field, { firstLine, lastLine }) : time.fixed;
     this.#writtenCount += 1;
     this.#pendingLastLines.push(lastLine);
-    await this.#producer.write(record, key, eventTime);
+    return producer.write(record, key, eventTime);
   }
 
   async #open(firstLine: Uint8Array): Promise<LineProducer> {

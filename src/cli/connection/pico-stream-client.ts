@@ -20,6 +20,7 @@ import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import { unlessDenied } from "./credential.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import type { Decoding, LineOptions, LineProducer, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
+import { toRecordInput } from "./to-record-input.ts";
 import { isTopicError, requireTopic } from "./topic-detection.ts";
 import { openTopicLines } from "./topic-lines.ts";
 import { appenderOfPath, openWriteOnlyLines } from "./write-only-lines.ts";
@@ -121,7 +122,7 @@ export class PicoStreamClient implements StreamClient {
       onBatch: ({ start, next }, count) => options.onAck({ count, start, next: start === null ? null : String(next) }),
     });
     const producer: LineProducer = {
-      write: (body, key, eventTimeMs) => records.write({ key, headers: options.headers, body, eventTimeMs }),
+      write: (body, key, eventTime) => records.write(toRecordInput(body, key, options.headers, eventTime)),
       flush: () => records.flush(),
       close: () => records.close(),
     };

@@ -6,6 +6,7 @@ import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicAppendResult } from "../../client/topic/append.ts";
 import { unlessDenied } from "./credential.ts";
 import type { AckedLines, LineOptions, LineProducer, LineTarget } from "./stream-client.ts";
+import { toRecordInput } from "./to-record-input.ts";
 
 /** The most requests in flight, and so the most producer ids that one run uses. */
 export const CLI_TOPIC_LANES = 8;
@@ -33,7 +34,7 @@ export async function openTopicLines(topic: PicoTopic, options: LineOptions): Pr
   let lineCount = 0;
   let previousWindow: Promise<unknown> = Promise.resolve();
   const producer: LineProducer = {
-    async write(body, key, eventTimeMs) {
+    async write(body, key, eventTime) {
       lineCount += 1;
       if (lineCount % WINDOW_LINES === 0) {
         await previousWindow;
@@ -42,7 +43,7 @@ export async function openTopicLines(topic: PicoTopic, options: LineOptions): Pr
       }
       // A line that may be too large is sent while nothing else is pending, so that a rejection identifies it.
       const isLarge = body.length > PRODUCER_BATCH_BYTES;
-      const record = { key, headers, body, eventTimeMs };
+      const record = toRecordInput(body, key, headers, eventTime);
       const written = isLarge ? writeAlone(record) : records.write(record);
       // After a failure, `flush` rejects once the requests in flight have ended. Only then is it known what is durable.
       await written.catch((error: unknown) => records.flush().then(() => Promise.reject(error)));

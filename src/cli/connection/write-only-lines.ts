@@ -11,6 +11,7 @@ import type { SourceAppender } from "../../client/queue/sending/source-appender.
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../../client/topic/append.ts";
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import type { LineOptions, LineProducer } from "./stream-client.ts";
+import { toRecordInput } from "./to-record-input.ts";
 import { toAcks } from "./topic-lines.ts";
 
 type Result = TopicAppendResult & { readonly producerSeq: null };
@@ -53,7 +54,7 @@ export function openWriteOnlyLines(
     },
   });
   return {
-    write: (body, key, eventTimeMs) => records.write({ key, headers: options.headers, body, eventTimeMs }),
+    write: (body, key, eventTime) => records.write(toRecordInput(body, key, options.headers, eventTime)),
     flush: () => records.flush(),
     close: () => records.close(),
   };

@@ -2,6 +2,7 @@
 import { PRODUCER_QUEUE_BYTES } from "../../client/core/limits.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
+import type { PicoHeaderInput } from "../../client/pico/record-input.ts";
 import { asksForPriority, checkFair } from "../../client/queue/sending/priorities.ts";
 import { headersOfOptions, type SendOptions } from "../../client/queue/sending/send-options.ts";
 import { SourceAppender } from "../../client/queue/sending/source-appender.ts";
@@ -14,6 +15,7 @@ import { QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts
 import { CLI_PRODUCER_IDS, runUntilInterrupted } from "../append/append.ts";
 import { AppendHints } from "../append/hints.ts";
 import { ENCODING_FLAG, INPUT_ENCODINGS } from "../append/input-encoding.ts";
+import { isBlank } from "../append/json-values.ts";
 import { RECORD_FLAGS, readRecordFlags } from "../append/record-flags.ts";
 import { AppendRun } from "../append/run.ts";
 import { RETRY_FLAG, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
@@ -31,8 +33,6 @@ import { readDuration } from "./setting-flags.ts";
 const FORMATS = ["auto", "lines", "json"] as const;
 /** The flags that apply only to stdin. */
 const INPUT_FLAGS = ["--key-field", "--format", "--encoding", "--from-line"];
-/** Space, tab and carriage return. */
-const BLANKS = [0x20, 0x09, 0x0d];
 
 export const QUEUE_SEND_COMMAND: CommandDefinition = {
   name: "send",
@@ -124,11 +124,13 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
   const stopping = new AbortController();
   const acks = { count: 0, next: null, recordRead: () => {} };
   const producerId = `pico-append-${randomBelow(self.random, CLI_PRODUCER_IDS)}`;
+  const headersNow = (): PicoHeaderInput[] => [...headers, ...headersOfOptions(steering, self.clock.nowMs())];
+  // A delay counts from when its line is read.
+  const fixedHeaders = steering.delayMs === undefined ? headersNow() : null;
   const options: LineOptions = {
     contentType: null,
-    // A delay counts from when its line is read.
     get headers() {
-      return [...headers, ...headersOfOptions(steering, self.clock.nowMs())];
+      return fixedHeaders ?? headersNow();
     },
     producerId,
     topicProducerId: producerId,
@@ -165,5 +167,5 @@ function isJsonInput(firstLine: string): boolean {
 /** Neither a blank line nor a byte order mark is a job. Joined files have a mark at the start of each. */
 function cleanLine(line: Uint8Array): Uint8Array | null {
   const text = withoutByteOrderMark(line);
-  return text.every((byte) => BLANKS.includes(byte)) ? null : text;
+  return isBlank(text) ? null : text;
 }

@@ -210,6 +210,8 @@ function toHeaders(headers: unknown, subject: string): RecordHeader[] {
   if (headers.length > RECORD_HEADERS_MAX) {
     throw invalidInput(`${subject} has ${headers.length} headers, the limit is ${RECORD_HEADERS_MAX}; move some into the body`);
   }
+  // `Array.from` is slow even for an empty list.
+  if (headers.length === 0) return [];
   return Array.from(headers, (header: unknown, index) => {
     const at = `header ${index} of ${subject}`;
     if (!isObject(header) || typeof header.name !== "string") throw invalidInput(`${at} needs a string as its name, as in ${HEADERS_FORM}`);

@@ -164,9 +164,11 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
    * A `signal` in the second argument, as in every call of a producer, ends only the wait. The producer still sends the record.
    */
   async write(input: Input, fields?: Fields | CallOptions): Promise<void> {
-    const bytes = this.#encode(input, fields);
+    const record = { bytes: this.#encode(input, fields), waiter: null };
+    // Most writes need not wait, and setting up a wait would be much of their cost.
+    if (fields === undefined && !HAS_ISOLATED_REQUESTS && this.#queue.admits(record)) return this.#enqueue(record, null);
     await this.#calls.wait<void>(fields, false, (admission) => {
-      this.#enqueue({ bytes, waiter: null }, admission);
+      this.#enqueue(record, admission);
       // Only a request that waits sends anything. A failure is reported by the next call.
       if (HAS_ISOLATED_REQUESTS) this.flush().catch(() => undefined);
     });

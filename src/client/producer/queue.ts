@@ -54,12 +54,17 @@ export class ProducerQueue<Item extends QueuedRecord<never>> {
     return this.#waiting.length;
   }
 
+  /** Whether `add` would queue the record at once. */
+  admits(record: Item): boolean {
+    return this.#waiting.length === 0 && this.#hasCapacity(record);
+  }
+
   /**
    * Resolves `admission` once the record is queued. A record larger than the whole queue is accepted when nothing else is held. Throws
    * `queue_full` if too many calls are already waiting.
    */
   add(record: Item, admission: Waiter<void> | null): void {
-    if (this.#waiting.length === 0 && this.#hasCapacity(record)) {
+    if (this.admits(record)) {
       this.#push(record);
       admission?.resolve();
       return;

@@ -1,0 +1,58 @@
+/** Finds how far a JSON string or literal is valid (RFC 8259). It works on bytes and allocates nothing, because it sees all of the input. */
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { BACKSLASH, QUOTE, SPACE } from "../../lib/encoding/ascii.ts";
+
+const [PLUS, MINUS, DOT, ZERO, NINE, UPPER_E, LOWER_E] = [0x2b, 0x2d, 0x2e, 0x30, 0x39, 0x45, 0x65];
+const SHORT_ESCAPES = new Set(utf8Encoder.encode('"\\/bfnrt'));
+const UNICODE_ESCAPE = /^u[\da-fA-F]{4}/;
+/** The length of `\u00e9`. */
+const UNICODE_ESCAPE_BYTES = 6;
+
+export const JSON_WORDS: readonly string[] = ["true", "false", "null"];
+
+/** Returns the position of the closing quote, or else of a control character, of an invalid escape, or of the end of `bytes`. */
+export function endOfStringContent(bytes: Uint8Array, start: number): number {
+  let at = start;
+  while (at < bytes.length) {
+    const byte = bytes[at] ?? 0;
+    if (byte === QUOTE || byte < SPACE) break;
+    if (byte !== BACKSLASH) at += 1;
+    else if (SHORT_ESCAPES.has(bytes[at + 1] ?? 0)) at += 2;
+    else if (UNICODE_ESCAPE.test(String.fromCharCode(...bytes.subarray(at + 1, at + UNICODE_ESCAPE_BYTES)))) at += UNICODE_ESCAPE_BYTES;
+    else break;
+  }
+  return at;
+}
+
+/** Returns the position after the number or the one of `words` that is at `start`. Returns `start` if there is neither. */
+export function endOfLiteral(bytes: Uint8Array, start: number, words: readonly string[]): number {
+  const end = endOfNumber(bytes, start);
+  if (end > start) return end;
+  for (const word of words) if (hasWord(bytes, start, word)) return start + word.length;
+  return start;
+}
+
+function endOfNumber(bytes: Uint8Array, start: number): number {
+  const integerStart = bytes[start] === MINUS ? start + 1 : start;
+  let end = bytes[integerStart] === ZERO ? integerStart + 1 : endOfDigits(bytes, integerStart);
+  if (end === integerStart) return start;
+  if (bytes[end] === DOT && isDigit(bytes[end + 1])) end = endOfDigits(bytes, end + 1);
+  if (bytes[end] !== LOWER_E && bytes[end] !== UPPER_E) return end;
+  const exponentStart = bytes[end + 1] === PLUS || bytes[end + 1] === MINUS ? end + 2 : end + 1;
+  return isDigit(bytes[exponentStart]) ? endOfDigits(bytes, exponentStart) : end;
+}
+
+function endOfDigits(bytes: Uint8Array, start: number): number {
+  let at = start;
+  while (isDigit(bytes[at])) at += 1;
+  return at;
+}
+
+function isDigit(byte = 0): boolean {
+  return byte >= ZERO && byte <= NINE;
+}
+
+function hasWord(bytes: Uint8Array, start: number, word: string): boolean {
+  for (let at = 0; at < word.length; at++) if (bytes[start + at] !== word.charCodeAt(at)) return false;
+  return true;
+}
