@@ -7,7 +7,8 @@ import type { PicoRecordInput } from "../../client/pico/record-input.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { encodePicoBinaryAppend, encodePicoBinaryHeader, PICO_BINARY_HEADER_BYTES } from "../../wire/pico-binary-batch.ts";
+import { encodePicoBinaryHeader, PICO_BINARY_HEADER_BYTES, writeRecord } from "../../wire/pico-binary-batch.ts";
+import { toRecordInput } from "../connection/to-record-input.ts";
 import type { FileRow } from "./input/reader.ts";
 
 /** The lengths and counts in a binary batch. */
@@ -16,12 +17,13 @@ const HEADER_FRAMING_BYTES = 8;
 /** 128 bits. */
 const HASH_DIGITS = 32;
 
-export type Batch = readonly FileRow[];
+export type BatchRecord = NewRecord & Pick<FileRow, "origin">;
+export type Batch = readonly BatchRecord[];
 
 /** A row also has its place in the file, and the client rejects members that it cannot store. */
-export function toAppended({ key, headers, body, eventTimeMs }: FileRow): PicoRecordInput {
+export function toAppended({ key, headers, body, eventTimeMs }: BatchRecord): PicoRecordInput {
   // The client would take a small number for seconds.
-  return eventTimeMs === undefined ? { key, headers, body } : { key, headers, body, eventTimeMs: new Date(eventTimeMs) };
+  return toRecordInput(body, key, headers, eventTimeMs === undefined ? null : new Date(eventTimeMs));
 }
 
 export class Batcher {
@@ -31,13 +33,16 @@ export class Batcher {
   count = 0;
   readonly #hasher: Bun.CryptoHasher;
   #records: FileRow[] = [];
-  /** The first `#encodedCount` records of the unfinished batch. They are kept, because a caller may need the hash after each of many small files. */
+  /** The unfinished batch as it would be sent without event times, which 0.10.0 did not import. */
   readonly #encoded = new ByteWriter();
-  #encodedCount = 0;
+  readonly #onFull: (encoded: Uint8Array) => void;
   #bytes = 0;
   #headerCount = 0;
 
-  constructor(label: string) {
+  /** `onFull` gets each full batch as `encodeUnfinished` returns it. */
+  constructor(label: string, onFull: (encoded: Uint8Array) => void = () => {}) {
+    this.#onFull = onFull;
+    encodePicoBinaryHeader(this.#encoded, 0);
     this.#hasher = new Bun.CryptoHasher("sha256").update(JSON.stringify(label));
   }
 
@@ -55,6 +60,7 @@ export class Batcher {
       this.#headerCount + record.headers.length > BATCH_HEADERS_MAX;
     const batch = isFull && this.#records.length > 0 ? this.#finish() : null;
     this.#records.push(record);
+    writeRecord(this.#encoded, record, false);
     this.#bytes += bytes;
     this.#headerCount += record.headers.length;
     this.count += 1;
@@ -66,27 +72,29 @@ export class Batcher {
     return this.#hasher.copy().update(this.#digest()).digest("hex").slice(0, HASH_DIGITS);
   }
 
+  /** Returns the unfinished batch in the binary format, without event times. The bytes are valid until the next `add`. */
+  encodeUnfinished(): Uint8Array {
+    const header = new ByteWriter(PICO_BINARY_HEADER_BYTES);
+    encodePicoBinaryHeader(header, this.#records.length);
+    this.#encoded.buffer.set(header.written());
+    return this.#encoded.written();
+  }
+
   #finish(): Batch {
+    this.#onFull(this.encodeUnfinished());
     const records = this.#records;
     const digest = this.#digest();
     this.digests.push(digest);
     this.#hasher.update(digest);
     this.#records = [];
-    this.#encoded.length = 0;
-    this.#encodedCount = 0;
+    this.#encoded.length = PICO_BINARY_HEADER_BYTES;
     this.#bytes = 0;
     this.#headerCount = 0;
     return records;
   }
 
-  /** Hashes the unfinished batch as it would be sent without event times, which 0.10.0 did not import. */
   #digest(): string {
-    const added = encodePicoBinaryAppend(this.#records.slice(this.#encodedCount).map(({ key, headers, body }) => ({ key, headers, body })));
-    this.#encoded.bytes(added.subarray(PICO_BINARY_HEADER_BYTES));
-    this.#encodedCount = this.#records.length;
-    const header = new ByteWriter(0);
-    encodePicoBinaryHeader(header, this.#records.length);
-    return new Bun.CryptoHasher("sha256").update(header.written()).update(this.#encoded.written()).digest("base64");
+    return new Bun.CryptoHasher("sha256").update(this.encodeUnfinished()).digest("base64");
   }
 }
 

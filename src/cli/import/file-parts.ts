@@ -96,10 +96,10 @@ export class FileParts {
 }
 
 /** `file` must have a hash for `end`. */
-export function filePart({ source, head, hashes, digests }: CheckedFile, copy: number, start: number, end: number): Part {
+export function filePart({ source, head, hashes, digests, blocks }: CheckedFile, copy: number, start: number, end: number): Part {
   const hash = hashes.get(end) ?? "";
   const fields = [head.slice(0, HEAD_DIGITS), ...[copy, start, end].map((number) => number.toString(36)), hash.slice(0, HASH_DIGITS)];
-  return { producerId: `${IMPORT_PRODUCER_PREFIX}${fields.join(".")}`, sources: [source], start, end, hash, digests };
+  return { producerId: `${IMPORT_PRODUCER_PREFIX}${fields.join(".")}`, sources: [source], start, end, hash, digests, blocks };
 }
 
 function parseId(id: string): FileRange | null {

@@ -18,6 +18,7 @@ import { describeError, remedyOf, unsupported } from "../framework/format-error.
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { BatchSpool } from "./batch-spool.ts";
 import { EarlierImports } from "./earlier-imports.ts";
 import { inExportOrder } from "./export-order.ts";
 import { PLACEMENTS } from "./exports/key-layout.ts";
@@ -89,14 +90,15 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   const stopping = new AbortController();
   const { signal } = stopping;
   self.onStopSignal(() => (signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
-  const scanner = new RecordScanner(options, label, { clock: self.clock, signal });
+  using spool = new BatchSpool();
+  const scanner = new RecordScanner(options, label, { clock: self.clock, signal, makeRoom: () => spool.release() });
   const beforeRepeat = async (): Promise<void> => {
     if (!self.isErrorsTerminal) return;
     note(`nothing is appended yet; starting in ${REPEAT_PAUSE_SECONDS} s, unless you press Ctrl-C`);
     await sleep(self.clock, REPEAT_PAUSE_SECONDS * 1000, signal);
     signal.throwIfAborted();
   };
-  const run = new ImportRun({ scanner, topic, partitions, progress, note, beforeRepeat, signal });
+  const run = new ImportRun({ scanner, spool, topic, partitions, progress, note, beforeRepeat, signal });
   try {
     const transport = new Transport(toClientOptions(settings, notice), picoError);
     const files = await checkTableFiles(found, { clock: self.clock, signal, note });

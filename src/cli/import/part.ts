@@ -1,3 +1,4 @@
+import type { Block } from "./batch-spool.ts";
 import type { Source } from "./sources.ts";
 
 /** Consecutive records that one producer appends. Its batches are those of all records of `sources`, cut at `start` and `end`. */
@@ -10,6 +11,8 @@ export interface Part {
   /** What `Batcher` gave for the first `end` records when they were checked. There may be more digests. */
   readonly hash: string;
   readonly digests: readonly string[];
+  /** The batches with those digests, or null if the spool has not kept them. */
+  readonly blocks: readonly Block[] | null;
 }
 
 /** A file all of whose records are valid. */
@@ -21,6 +24,7 @@ export interface CheckedFile {
   /** The hashes of the first so many records: of all, up to the end of each slice, and of as many as an earlier import had. */
   readonly hashes: ReadonlyMap<number, string>;
   readonly digests: readonly string[];
+  readonly blocks: readonly Block[] | null;
 }
 
 export function pathsOf({ sources }: Part): string[] {

@@ -21,7 +21,7 @@ import type { Source } from "./sources.ts";
 export async function openRows(source: Source, context: ReadContext, signal: AbortSignal): Promise<Iterable<FileRow>> {
   let file: InputFile | null = null;
   try {
-    file = await openDecompressed(source.path, signal);
+    file = await openDecompressed(source.path, signal, context.makeRoom);
     return completeRows(source, file, await loadReader(context.options.format ?? detectFormat(source.name, file)), context);
   } catch (error) {
     file?.[Symbol.dispose]();

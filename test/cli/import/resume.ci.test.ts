@@ -5,7 +5,7 @@ import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { encodePicoBinaryAppend } from "../../../src/wire/pico-binary-batch.ts";
 import { decodePicoBinaryBatch } from "../../support/pico-batches.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
-import { bodiesByKey, useFileCommands } from "../file-commands.ts";
+import { bodiesByKey, textOf, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);
 const { client, pathOf, pico, recordsOf, succeed, url, write } = useFileCommands();
@@ -117,16 +117,30 @@ test("a lost response is retried, and a failure says how to resume", async () =>
   expect(bodiesByKey(await recordsOf("/flaky"))).toEqual(EXPECTED);
 });
 
-test("a file that changes during the import stops it before a changed record is sent", async () => {
+/** Runs the import as a process, and changes the file's last record when the first batch arrives. */
+async function changeDuringImport(name: string, env: Record<string, string>): Promise<[exitCode: number, errors: string]> {
   write("changing.jsonl", LINES.join("\n"));
-  await succeed("create /changing");
+  await succeed(`create ${name}`);
   await using gateway = proxy((seq, forward) => {
     if (seq === 0) write("changing.jsonl", LINES.join("\n").replace('"n":399', '"n":999'));
     return forward();
   });
-  const { exitCode, errors } = await pico(`import /changing changing.jsonl --endpoint ${gateway.url}`);
-  expect([exitCode, errors]).toEqual([1, expect.stringContaining("a file changed during the import; at least 300 of 400")]);
+  const words = ["import", name, pathOf("changing.jsonl"), "--endpoint", gateway.url];
+  const child = Bun.spawn([...CURRENT_PROGRAM, ...words], { env, stderr: "pipe" });
+  return await Promise.all([child.exited, child.stderr.text()]);
+}
+
+test("a file that changes after its check is imported whole, as it was checked", async () => {
+  expect(await changeDuringImport("/changed", {})).toEqual([0, "records=400 appended=400\n"]);
+  expect((await recordsOf("/changed")).map(({ body }) => textOf(body))).toEqual(LINES);
+});
+
+test("without a temporary directory, a file that changes stops the import before a changed record is sent", async () => {
+  const result = await changeDuringImport("/changing", { TMPDIR: pathOf("missing") });
+  expect(result).toEqual([1, expect.stringContaining("a file changed during the import; at least 300 of 400")]);
   expect(await recordsOf("/changing")).toHaveLength(300);
+  write("changing.jsonl", LINES.join("\n"));
+  expect((await succeed("import /changing changing.jsonl")).errors).toBe("records=400 appended=100\n");
 });
 
 test("different records, or a label, are never taken for an earlier import", async () => {

@@ -6,13 +6,13 @@ import { endOfZstdFrame } from "../../../lib/encoding/zstd-frame.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import { compressionOf, MAGIC_BYTES } from "../../append/compression.ts";
-import { InputFile } from "./input-file.ts";
+import { InputFile, type MakeRoom } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
 
 const CHUNK_BYTES = 256 * KIB;
 
 /** Throws `InvalidFile`. */
-export async function openDecompressed(path: string, signal?: AbortSignal): Promise<InputFile> {
+export async function openDecompressed(path: string, signal?: AbortSignal, makeRoom?: MakeRoom): Promise<InputFile> {
   const file = InputFile.open(path);
   const compression = compressionOf(file.read(0, MAGIC_BYTES));
   if (compression === null) return file;
@@ -20,7 +20,7 @@ export async function openDecompressed(path: string, signal?: AbortSignal): Prom
   if (compression !== "gzip" && compression !== "zstd") {
     throw new InvalidFile(`the file is compressed with ${compression}; decompress it first`);
   }
-  const target = InputFile.temporary();
+  const target = InputFile.temporary(makeRoom);
   try {
     if (compression === "zstd") checkZstdFrames(source);
     const decoder = compression === "gzip" ? createGunzip({ chunkSize: CHUNK_BYTES }) : createZstdDecompress({ chunkSize: CHUNK_BYTES });

@@ -5,12 +5,17 @@ import { join } from "node:path";
 import { messageOf } from "../../../lib/errors.ts";
 import { InvalidFile } from "./invalid-file.ts";
 
+/** Frees room in the temporary directory after a write has failed. Returns false if there was nothing to free. */
+export type MakeRoom = () => boolean;
+
 export class InputFile implements Disposable {
   readonly #descriptor: number;
+  readonly #makeRoom: MakeRoom | undefined;
   #sizeBytes: number;
 
-  private constructor(descriptor: number) {
+  private constructor(descriptor: number, makeRoom?: MakeRoom) {
     this.#descriptor = descriptor;
+    this.#makeRoom = makeRoom;
     this.#sizeBytes = fs.fstatSync(descriptor).size;
   }
 
@@ -18,12 +23,18 @@ export class InputFile implements Disposable {
     return new InputFile(fs.openSync(path, "r"));
   }
 
+  /** Returns a text that changes whenever the file is written or replaced, or null if the file is gone. */
+  static versionOf(path: string): string | null {
+    const stats = fs.statSync(path, { bigint: true, throwIfNoEntry: false });
+    return stats === undefined ? null : [stats.ino, stats.size, stats.mtimeNs, stats.ctimeNs].join();
+  }
+
   /** Returns an empty file for `append`. It has no name, so nothing is left of it even if the process is killed. Throws `InvalidFile`. */
-  static temporary(): InputFile {
-    return inTemporaryDirectory(() => {
+  static temporary(makeRoom?: MakeRoom): InputFile {
+    return inTemporaryDirectory(makeRoom, () => {
       const directory = fs.mkdtempSync(join(tmpdir(), "pico-import-"));
       try {
-        return new InputFile(fs.openSync(join(directory, "content"), "w+"));
+        return new InputFile(fs.openSync(join(directory, "content"), "w+", 0o600), makeRoom);
       } finally {
         fs.rmSync(directory, { recursive: true });
       }
@@ -52,7 +63,12 @@ export class InputFile implements Disposable {
 
   /** Throws `InvalidFile`. */
   append(bytes: Uint8Array): void {
-    inTemporaryDirectory(() => fs.writeFileSync(this.#descriptor, bytes));
+    inTemporaryDirectory(this.#makeRoom, () => {
+      // A second attempt must overwrite what the first has written.
+      for (let done = 0; done < bytes.length; ) {
+        done += fs.writeSync(this.#descriptor, bytes, done, bytes.length - done, this.#sizeBytes + done);
+      }
+    });
     this.#sizeBytes += bytes.length;
   }
 
@@ -61,10 +77,11 @@ export class InputFile implements Disposable {
   }
 }
 
-function inTemporaryDirectory<Result>(write: () => Result): Result {
+function inTemporaryDirectory<Result>(makeRoom: MakeRoom | undefined, write: () => Result): Result {
   try {
     return write();
   } catch (error) {
+    if (makeRoom?.() === true) return inTemporaryDirectory(undefined, write);
     const remedy = "set TMPDIR to a directory with enough room";
     throw new InvalidFile(`cannot write a temporary file to ${tmpdir()} (${messageOf(error)}); ${remedy}`, { cause: error });
   }

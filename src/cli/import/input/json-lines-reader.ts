@@ -46,7 +46,7 @@ function* jsonValues(file: InputFile, context: ReadContext): Generator<JsonValue
 
 function* tableRowsOrValues(file: InputFile, context: ReadContext): Generator<JsonValue, void, undefined> {
   const decoder = new InputDecoder(file.read(0, KIB), context.options.encoding);
-  using converted = decoder.isUtf16 ? InputFile.temporary() : null;
+  using converted = decoder.isUtf16 ? InputFile.temporary(context.makeRoom) : null;
   // Invalid UTF-16 is left to the reader of lines, whose error says where it is.
   const isReadable = converted === null || convertFile(file, decoder, converted);
   const table = isReadable ? readJsonTable(converted ?? file, { ...context, decoder }) : null;
@@ -65,5 +65,6 @@ function convertFile(file: InputFile, decoder: InputDecoder, target: InputFile):
 
 function trimmed(bytes: Uint8Array): Uint8Array {
   const isVisible = (byte: number) => byte > 0x20;
+  if (isVisible(bytes[0] ?? 0) && isVisible(bytes[bytes.length - 1] ?? 0)) return bytes;
   return bytes.subarray(bytes.findIndex(isVisible), bytes.findLastIndex(isVisible) + 1);
 }
