@@ -58,6 +58,13 @@ export function isRecordedDeadLetterStream(view: View, queueId: number, streamId
   return view.streamById(queueId)?.settings.options?.[DEAD_STREAM_OPTION] === streamId;
 }
 
+/** Returns the name of the stream or topic to which the queue of this hidden stream has last appended dead letters, if it still exists. */
+export function recordedDeadLettersOf(view: View, { settings }: StreamEntry): string | null {
+  const streamId = settings.options?.[DEAD_STREAM_OPTION];
+  const entry = typeof streamId === "number" ? liveEntry(view, streamId) : null;
+  return entry === null ? null : scopeNameOf(view, entry);
+}
+
 /** Returns the hidden streams of the queues that have this source. */
 export function queuesOf(view: View, source: string): readonly StreamEntry[] {
   return view.hiddenStreamsOfType(queueStreamType(source));
