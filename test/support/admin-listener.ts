@@ -46,6 +46,12 @@ export function testAdminContext({
   const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins, allowedHosts: [], advertisedUrls: [] });
   const service = fakeService<AdminService>("service", { picoUrl: () => null, durableStreamsUrl: () => null, ...source });
   const pico = new PicoMount({ policy, log, clock: systemClock, observer });
-  const auditLog = new AuditLog({ clock: systemClock, log, measure: async () => UNMEASURED, sourceOf: () => null });
+  const auditLog = new AuditLog({
+    clock: systemClock,
+    log,
+    measure: async () => UNMEASURED,
+    sourceOf: () => null,
+    streamsOfGroup: () => null,
+  });
   return { service, policy, log, clock: systemClock, files, pico, auditLog, access: "auth_off" };
 }

@@ -7,7 +7,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { LogFields, Logger } from "../../lib/telemetry/log.ts";
 import { ACT_TARGETS, type Act, type ActsOf, type Auditor, type Caller, isActOnQueue } from "./acts.ts";
-import { type AuditEntry, callerTraitsOf, traitsOf } from "./entry.ts";
+import { type AuditEntry, callerTraitsOf, type GroupStreams, traitsOf } from "./entry.ts";
 import { type RecentAct, RecentActs } from "./recent-acts.ts";
 import { Series } from "./series.ts";
 
@@ -29,7 +29,12 @@ export interface AuditLogDeps {
   readonly measure: (target: "stream" | "queue", name: string) => Promise<TargetSize>;
   /** Returns null if there is no such queue. */
   readonly sourceOf: (queue: string) => string | null;
+  /** Returns null if there is no such group. */
+  readonly streamsOfGroup: (group: string) => GroupStreams | null;
 }
+
+/** The streams that decide which tokens see an act on a queue or group. */
+type TargetStreams = Pick<AuditEntry, "queueSource" | "groupStreams">;
 
 export const UNMEASURED: TargetSize = { records: null, isTopic: false };
 
@@ -68,25 +73,24 @@ export class AuditLog implements Auditor {
     const target = first === undefined ? null : ACT_TARGETS[first.act];
     const size =
       first !== undefined && (target === "stream" || target === "queue") ? await this.deps.measure(target, first.name) : UNMEASURED;
-    // Afterwards, the queue may be gone.
-    const queueSource = first === undefined ? null : this.#sourceOf(first);
+    // Afterwards, the queue or group may be gone.
+    const streams = first === undefined ? {} : this.#streamsOf(first);
     try {
       const result = await perform();
-      for (const act of actsOf?.(result) ?? acts) this.record(caller, act, "done", size, queueSource);
+      for (const act of actsOf?.(result) ?? acts) this.record(caller, act, "done", size, streams);
       return result;
     } catch (error) {
-      if (mayHaveTakenEffect(error)) for (const act of acts) this.record(caller, act, "unknown", size, queueSource);
+      if (mayHaveTakenEffect(error)) for (const act of acts) this.record(caller, act, "unknown", size, streams);
       throw error;
     }
   }
 
   /** Logs an act that has already happened. */
-  record(caller: Caller, done: Act, outcome: AuditEntry["outcome"], size = UNMEASURED, earlierSource: string | null = null): void {
+  record(caller: Caller, done: Act, outcome: AuditEntry["outcome"], size = UNMEASURED, earlier: TargetStreams = {}): void {
     const { clock, log } = this.deps;
     const { protocol, grant, address } = caller;
     const { act, name, detail, jobs } = done;
-    const queueSource = earlierSource ?? this.#sourceOf(done);
-    const target = { name, ...(queueSource !== null && { queueSource }) };
+    const target = { name, ...this.#streamsOf(done), ...earlier };
     const user = grant?.user?.name ?? null;
     const who = { protocol, token: grant?.token?.id ?? null, subject: grant?.subject ?? null, ...(user !== null && { user }), address };
     const { source, records, isTopic } = size;
@@ -124,8 +128,10 @@ export class AuditLog implements Auditor {
     this.#summaries.clear();
   }
 
-  #sourceOf({ act, name }: Act): string | null {
-    return isActOnQueue(act) ? this.deps.sourceOf(name) : null;
+  #streamsOf({ act, name }: Act): TargetStreams {
+    const queueSource = isActOnQueue(act) ? this.deps.sourceOf(name) : null;
+    const groupStreams = ACT_TARGETS[act] === "group" ? this.deps.streamsOfGroup(name) : null;
+    return { ...(queueSource !== null && { queueSource }), ...(groupStreams !== null && { groupStreams }) };
   }
 
   #routineOf(ofTarget: Series, ofCaller: Series): object {

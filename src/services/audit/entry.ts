@@ -1,12 +1,20 @@
 /** What is recorded about an act, and the traits by which similar acts are recognized. */
 import type { ActName, Caller } from "./acts.ts";
 
+export interface GroupStreams {
+  readonly names: readonly string[];
+  /** The names of the group's other streams begin with this. Null if `names` has all. */
+  readonly othersPrefix: string | null;
+}
+
 export interface AuditEntry {
   readonly atMs: number;
   readonly act: ActName;
   readonly name: string;
   /** For an act on a queue, its source at that time. It decides which tokens see the act. */
   readonly queueSource?: string;
+  /** For an act on a group, its streams at that time, which decide the same. */
+  readonly groupStreams?: GroupStreams;
   readonly detail: string | null;
   /** The records that the stream, topic or queue held before the act. Null for another target, or if they could not be counted. */
   readonly records: number | null;

@@ -102,7 +102,7 @@ export class GroupAccess {
     const { grant } = this;
     const prefix = grant?.resolve(given) ?? given;
     if (grant === null || mayViewConsumersUnder(grant, "/")) return { prefix, accepts: null };
-    return { prefix, accepts: (group, streams) => mayList(grant, group, streams) };
+    return { prefix, accepts: (group, streams) => mayListGroup(grant, group, streams) };
   }
 
   /** The inverse of `groupName`. */
@@ -112,7 +112,7 @@ export class GroupAccess {
   }
 }
 
-function mayList(grant: Grant, group: string, { names, othersPrefix }: KnownStreams): boolean {
+export function mayListGroup(grant: Grant, group: string, { names, othersPrefix }: KnownStreams): boolean {
   const isPath = group.startsWith("/");
   if (isPath && !mayViewConsumers(grant, group)) return false;
   if (!names.every((name) => mayViewConsumers(grant, name))) return false;

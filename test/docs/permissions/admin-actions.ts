@@ -3,7 +3,7 @@ import { eventually } from "../../support/eventually.ts";
 import { type Actions, requireListed, type Way } from "./action.ts";
 import { createStream } from "./stream-actions.ts";
 
-const INSPECTING_PATHS = ["cluster", "activity", "audit", "history?kind=queue", "space", "transactions", "outbox"];
+const INSPECTING_PATHS = ["cluster", "activity", "warnings", "audit", "history?kind=queue", "space", "transactions", "outbox"];
 const INSPECTING_COMMANDS = ["cluster", "space", "transactions", "gc status"];
 
 const get =

@@ -15,7 +15,7 @@ const FLOOD = 2000;
 function open() {
   const clock = new ManualClock();
   const { log, lines } = noted();
-  const auditLog = new AuditLog({ clock, log, measure: async () => SMALL, sourceOf: () => null });
+  const auditLog = new AuditLog({ clock, log, measure: async () => SMALL, sourceOf: () => null, streamsOfGroup: () => null });
   const remove = (name: string, size = SMALL, caller = BACKEND) => auditLog.record(caller, { act: "delete", name }, "done", size);
   return { clock, lines, auditLog, remove };
 }
@@ -157,7 +157,7 @@ test("a name cannot forge a line or a field", () => {
   const clock = new ManualClock();
   const written: string[] = [];
   const log = createLogger({ level: "info", format: "text", clock, destination: { write: (line) => written.push(line) } });
-  const auditLog = new AuditLog({ clock, log, measure: async () => SMALL, sourceOf: () => null });
+  const auditLog = new AuditLog({ clock, log, measure: async () => SMALL, sourceOf: () => null, streamsOfGroup: () => null });
   auditLog.record(BACKEND, { act: "delete_group", name: "a token=root\nINFO audit" }, "done");
   expect(written).toEqual([expect.stringContaining(' name="a token=root\\nINFO audit" token=null address=10.0.0.1 protocol=pico\n')]);
   auditLog.record(BACKEND, { act: "pause_key", name: "jobs", detail: "a\u2028b\u2029c" }, "done");

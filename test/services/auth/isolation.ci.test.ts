@@ -217,7 +217,9 @@ function generate(random: SeededRandom): RawRequest {
           random.pick([
             "/admin/cluster",
             "/admin/activity",
+            "/admin/warnings",
             "/admin/history?kind=group",
+            "/admin/history?kind=queue",
             "/admin/memory",
             "/admin/nodes",
             "/admin/scrub",

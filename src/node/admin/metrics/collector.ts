@@ -18,6 +18,7 @@ import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
 import { ClusterOutbox } from "./cluster-outbox.ts";
+import { ClusterWarnings } from "./cluster-warnings.ts";
 import { GroupSampler } from "./group-sampler.ts";
 import { HistorySampler } from "./history-sampler.ts";
 import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
@@ -53,6 +54,7 @@ export class MetricsCollector {
   readonly streams = new StreamStats();
   readonly walTable: WalTableSampler;
   history: HistorySampler | null = null;
+  warnings: ClusterWarnings | null = null;
   outbox: ClusterOutbox | null = null;
   #outboxSampler: OutboxSampler | null = null;
   readonly #deps: MetricsCollectorDeps;
@@ -81,6 +83,10 @@ export class MetricsCollector {
   startHistory(core: NodeCore): void {
     this.history?.stop();
     this.history = new HistorySampler(this.#deps.clock, core, this.#groupSampler, this.#queueSampler);
+  }
+
+  startWarnings(core: NodeCore): void {
+    this.warnings = new ClusterWarnings(this.#deps.clock, core, () => this.activity(this.#sampler.nowMs()));
   }
 
   /** Every node calls this, also without `--outbox`, because its peers ask it about the outbox. */

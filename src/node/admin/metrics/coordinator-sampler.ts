@@ -101,6 +101,10 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
     return true;
   }
 
+  protected exists(name: string): boolean {
+    return this.core()?.metadata.view.listStreams(this.prefix + name, null, 1)[0]?.name === this.prefix + name;
+  }
+
   protected get unresponsiveCount(): number {
     return this.#unresponsive.size;
   }

@@ -39,6 +39,11 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
     return { groups: this.samples, isTruncated: this.isTruncated, unresponsiveCount: this.unresponsiveCount };
   }
 
+  /** The latest samples of the groups that still exist. */
+  all(): GroupSample[] {
+    return this.samples.filter(({ group }) => this.exists(group));
+  }
+
   /** Keeps the live groups among these, and only the first few idle ones, whose lag grows as fast as their streams. */
   withFewIdle<Named extends { readonly name: string }>(groups: readonly Named[]): Named[] {
     const byName = new Map(groups.map((group) => [group.name, group]));

@@ -2,34 +2,48 @@
 
 import { sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
+import { groupStreamName } from "../../../services/groups/core/group-service.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import { queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
-import type { GroupSampler } from "./group-sampler.ts";
+import { askEveryNode } from "./every-node.ts";
+import type { GroupSample, GroupSampler } from "./group-sampler.ts";
 import { History, type HistoryRow } from "./history.ts";
 import { OutcomeRates } from "./outcome-rates.ts";
 import type { QueueSample, QueueSampler } from "./queue-sampler.ts";
 
 const GROWING_MAX = 10;
-const DEAD_QUEUES_MAX = 10;
+const LARGEST_MAX = 10;
+/** Tools leave many groups behind, so a small lag without members is no sign of trouble. */
+const STALLED_LAG_MIN = 1000;
+const STALLED_WITHOUT_MEMBERS_MS = 60_000;
+const STALLED_WITH_MEMBERS_MS = 300_000;
 const SAMPLE_SECONDS = SAMPLE_INTERVAL_MS / 1000;
 const JOB_TOTALS = ["sampledCount", "ready", "leased", "delayed", "dead", "succeeded"] as const;
 
 type Query = { readonly kind: "group" | "queue" | "stream"; readonly name?: string };
-type DeadCount = { readonly name: string; readonly value: number };
+/** With `only`, a node leaves out all other groups or queues. It does so before it picks the largest, and adds up the totals. */
+type PeerQuery = Query & { readonly only?: readonly string[] };
+type NamedCount = { readonly name: string; readonly value: number };
 type JobTotals = Record<(typeof JOB_TOTALS)[number], number>;
 type Part = {
   readonly samples: HistoryRow[];
   readonly growing: ReturnType<History["growing"]>;
-  readonly dead: DeadCount[];
+  readonly dead: NamedCount[];
   readonly jobs: JobTotals;
+  /** Absent from a node of 0.10.0, which also ignores `only`. */
+  readonly groups?: { readonly sampledCount: number; readonly stalledCount: number; readonly stalled: NamedCount[] };
 };
-type Whole = Omit<Part, "jobs"> & { readonly jobs?: JobTotals & { readonly queueCount: number }; readonly complete: boolean };
+type Whole = Omit<Part, "jobs" | "groups"> & {
+  readonly jobs?: JobTotals & { readonly queueCount: number };
+  readonly groups?: Part["groups"] & { readonly groupCount: number };
+  readonly complete: boolean;
+};
 
 export class HistorySampler {
   readonly #histories: Readonly<Record<Query["kind"], History>>;
-  readonly #ask: PeerSender<Query, Part>;
+  readonly #ask: PeerSender<PeerQuery, Part>;
   /** Records and bytes per second in the open sample, by stream or topic. */
   readonly #rates = new Map<string, readonly [number, number]>();
   readonly #outcomes = new OutcomeRates();
@@ -44,7 +58,7 @@ export class HistorySampler {
     const { view } = core.metadata;
     const { historySeries } = core.budgets;
     this.#histories = { group: new History(historySeries), queue: new History(historySeries), stream: new History(historySeries) };
-    this.#ask = core.peers.define("history", async (query: Query) => this.#readHere(query));
+    this.#ask = core.peers.define("history", async (query: PeerQuery) => this.#readHere(query));
     this.#timer = this.#schedule();
     core.streams.stats.traffic.onCounted = (stream, { records, bytes }) => {
       const name = view.topics.byId(view.streamByName(stream)?.segment?.topicId ?? -1)?.name ?? stream;
@@ -57,35 +71,59 @@ export class HistorySampler {
     this.#timer.cancel();
   }
 
-  async read(query: Query): Promise<Whole> {
-    const { metadata, router } = this.core;
-    const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses }) => {
-      if (sameRegistration(node, metadata.registration)) return this.#readHere(query);
-      const address = addresses.pico ?? addresses.durableStreams;
-      return address === null || router.isLost(node) ? null : this.#ask({ kind: "elsewhere", address, node }, query).catch(() => null);
+  /** `only` has the groups or queues that the caller may see, unless it may see all. */
+  async read(query: Query, only?: readonly string[]): Promise<Whole> {
+    const asked: PeerQuery = { ...query, ...(only !== undefined && { only }) };
+    const replies = await askEveryNode(this.clock, this.core, {
+      here: () => this.#readHere(asked),
+      elsewhere: async (to, signal) => {
+        const part = await this.#ask(to, asked, signal);
+        return only !== undefined && part.groups === undefined ? null : part;
+      },
     });
-    const parts = await Promise.all(asked);
+    const parts = replies.flatMap(({ part }) => part ?? []);
     const byTime = new Map<number, HistoryRow>();
-    for (const row of parts.flatMap((part) => part?.samples ?? [])) {
+    for (const row of parts.flatMap((part) => part.samples)) {
       const other = query.kind === "stream" ? byTime.get(row[0]) : undefined;
       byTime.set(row[0], other === undefined ? row : [row[0], row[1] + other[1], (row[2] ?? 0) + (other[2] ?? 0)]);
     }
     const samples = [...byTime.values()].sort(([left], [right]) => left - right);
-    const growing = parts.flatMap((part) => part?.growing ?? []).sort((left, right) => right.perMinute - left.perMinute);
-    const dead = mostDead(parts.flatMap((part) => part?.dead ?? []));
-    const whole = { samples, growing: growing.slice(0, GROWING_MAX), dead, complete: !parts.includes(null) };
-    if (query.kind !== "queue" || query.name) return whole;
-    const queueCount = metadata.view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY).length;
-    return { ...whole, jobs: { queueCount, ...sumOf(parts.flatMap((part) => part?.jobs ?? [])) } };
+    const growing = parts.flatMap((part) => part.growing).sort((left, right) => right.perMinute - left.perMinute);
+    const dead = largest(parts.flatMap((part) => part.dead));
+    const whole = { samples, growing: growing.slice(0, GROWING_MAX), dead, complete: parts.length === replies.length };
+    if (query.kind === "stream" || query.name) return whole;
+    const prefix = query.kind === "queue" ? queueStreamName("") : groupStreamName("");
+    const count = (only ?? this.core.metadata.view.listStreams(prefix, null, Number.POSITIVE_INFINITY)).length;
+    if (query.kind === "queue") return { ...whole, jobs: { queueCount: count, ...sumOf(parts.map((part) => part.jobs)) } };
+    const groups = parts.flatMap((part) => part.groups ?? []);
+    const sampledCount = groups.reduce((sum, each) => sum + each.sampledCount, 0);
+    const stalledCount = groups.reduce((sum, each) => sum + each.stalledCount, 0);
+    const stalled = largest(groups.flatMap((each) => each.stalled));
+    return { ...whole, groups: { groupCount: count, sampledCount, stalledCount, stalled } };
   }
 
-  #readHere({ kind, name }: Query): Part {
+  #readHere({ kind, name, only }: PeerQuery): Part {
     const history = this.#histories[kind];
-    const growing = name || kind === "stream" ? [] : history.growing(this.clock.nowMs());
-    const queues = kind === "queue" && !name ? this.queues.all() : [];
-    const dead = mostDead(queues.filter((sample) => sample.dead > 0).map((sample) => ({ name: sample.queue, value: sample.dead })));
-    const jobs = sumOf(queues.filter((sample) => this.#isStillHere(sample)).map((sample) => ({ ...sample, sampledCount: 1 })));
-    return { samples: history.rowsOf(name ?? ""), growing: kind === "group" ? this.groups.withFewIdle(growing) : growing, dead, jobs };
+    const visible = only === undefined ? null : new Set(only);
+    const isVisible = (each: string): boolean => visible === null || visible.has(each);
+    const growing = name || kind === "stream" ? [] : history.growing(this.clock.nowMs()).filter((each) => isVisible(each.name));
+    const queues = kind === "queue" && !name ? this.queues.all().filter(({ queue }) => isVisible(queue)) : [];
+    const groups = kind === "group" && !name ? this.groups.all().filter(({ group, lag }) => lag !== null && isVisible(group)) : [];
+    const stalled = groups.filter((sample) => this.#isStalled(sample)).map(({ group, lag }) => ({ name: group, value: lag ?? 0 }));
+    return {
+      samples: history.rowsOf(name ?? ""),
+      growing: kind === "group" ? this.groups.withFewIdle(growing) : growing,
+      dead: largest(queues.filter((sample) => sample.dead > 0).map((sample) => ({ name: sample.queue, value: sample.dead }))),
+      jobs: sumOf(queues.filter((sample) => this.#isStillHere(sample)).map((sample) => ({ ...sample, sampledCount: 1 }))),
+      groups: { sampledCount: groups.length, stalledCount: stalled.length, stalled: largest(this.groups.withFewIdle(stalled)) },
+    };
+  }
+
+  /** The lag of a stalled group does not grow while the producers are idle. A group can also commit without members, so a live one gets time. */
+  #isStalled({ group, lag, isLive, memberCount }: GroupSample): boolean {
+    if (lag === null || lag < STALLED_LAG_MIN) return false;
+    const spanMs = memberCount === 0 ? STALLED_WITHOUT_MEMBERS_MS : STALLED_WITH_MEMBERS_MS;
+    return !isLive || this.#histories.group.standsStill(group, this.clock.nowMs(), spanMs);
   }
 
   /** The sample of a queue that has moved stays until its next check, and must not be counted on both nodes. */
@@ -125,8 +163,8 @@ function sumOf(parts: readonly Partial<JobTotals>[]): JobTotals {
   return sum;
 }
 
-/** After a move, two nodes may have a count of the same queue. */
-function mostDead(counts: readonly DeadCount[]): DeadCount[] {
+/** After a move, two nodes may have a count of the same queue or group. */
+function largest(counts: readonly NamedCount[]): NamedCount[] {
   const byName = new Map(counts.map((count) => [count.name, count]));
-  return [...byName.values()].sort((left, right) => right.value - left.value).slice(0, DEAD_QUEUES_MAX);
+  return [...byName.values()].sort((left, right) => right.value - left.value).slice(0, LARGEST_MAX);
 }

@@ -25,6 +25,7 @@ import { streamRoutes } from "./streams.ts";
 import { tokenRoutes } from "./tokens.ts";
 import { transactionRoutes } from "./transactions.ts";
 import { transferRoutes } from "./transfers.ts";
+import { warningRoutes } from "./warnings.ts";
 
 /** The `routes` property of the result lists the method and path of every route that is served. */
 export function adminRoutes(source: AdminService): AnyElysia {
@@ -48,6 +49,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(outboxRoutes(source))
     .use(activityRoutes(source))
     .use(memoryRoutes(source))
+    .use(warningRoutes(source))
     .use(auditRoutes(source))
     .use(historyRoutes(source))
     .use(metricsRoutes(source))

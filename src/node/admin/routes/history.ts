@@ -6,6 +6,7 @@ import { requires } from "../http/route-permissions.ts";
 import { failure } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
+import { listVisible } from "../service/confinement.ts";
 
 const HistoryQuery = t.Object({
   kind: t.Unsafe<"group" | "queue" | "stream">(
@@ -42,16 +43,32 @@ const HistoryResponse = t.Object({
       { description: "For `queue` without a name, the totals of the queues when each was last sampled." },
     ),
   ),
+  groups: t.Optional(
+    t.Object(
+      {
+        groupCount: t.Number({ description: "The groups of the cluster." }),
+        sampledCount: t.Number({ description: "Those whose lag is known." }),
+        stalledCount: t.Number({ description: "Those with a lag of at least 1,000 that is not being worked off." }),
+        stalled: t.Array(t.Object({ name: t.String(), value: t.Number() }), { description: "Up to ten of those, with their lags." }),
+      },
+      { description: "For `group` without a name, the groups when they were last sampled." },
+    ),
+  ),
   complete: t.Boolean({ description: "False if a node did not respond, or the token is limited to other streams." }),
 });
+
+const NOTHING_KNOWN: typeof HistoryResponse.static = { samples: [], growing: [], dead: [], complete: false };
 
 export function historyRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get(
     "/admin/history",
     async ({ request, query }) => {
       const grant = grantOf(request);
-      const isVisible = grant?.isConfined !== true || (query.kind === "stream" && grant.covers(query.name ?? ""));
-      return (isVisible ? await source.history()?.read(query) : null) ?? { samples: [], growing: [], dead: [], complete: false };
+      const history = source.history();
+      if (history === null) return NOTHING_KNOWN;
+      if (grant?.isConfined !== true) return history.read(query);
+      if (query.kind === "stream") return grant.covers(query.name ?? "") ? history.read(query) : NOTHING_KNOWN;
+      return query.name ? NOTHING_KNOWN : history.read(query, await listVisible(source.loadedNode(), grant, query.kind));
     },
     {
       ...requires("cluster_read"),
@@ -60,7 +77,11 @@ export function historyRoutes(source: AdminService) {
         200: response(HistoryResponse, "The history", { samples: [[1_760_000_010_000, 120]], growing: [], dead: [], complete: true }),
         400: failure("`kind` is invalid", 'kind of the query is "table": send group, queue or stream'),
       },
-      detail: { summary: "Get the last hour of a group, queue or stream", description: "Every node keeps its part in memory." },
+      detail: {
+        summary: "Get the last hour of a group, queue or stream",
+        description:
+          "Every node keeps its part in memory. Without a name, a token that is limited to some streams gets its own groups or queues.",
+      },
     },
   );
 }

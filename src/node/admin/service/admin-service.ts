@@ -71,6 +71,11 @@ export function createAdminService(deps: AdminServiceDeps) {
     memory: (grant: Grant | null) =>
       takeTurn(deps.work, "admin").then(() => describeMemory(requireLoaded(core()), deps.collector.stats(), grant)),
     history: () => deps.collector.history,
+    warnings: async () => {
+      const { warnings } = deps.collector;
+      if (warnings === null || core()?.metadata.registration == null) throw starting();
+      return warnings.read();
+    },
     recentActs: deps.recentActs,
     metrics: () => deps.collector.metrics(),
     picoUrl: deps.picoUrl,

@@ -1,18 +1,20 @@
 /** Connects a node's audit log to its cluster: it counts the records that an act concerns, and collects the recent acts of all nodes. */
 
-import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { recordCountBelow } from "../../../metadata/state/thinned-base.ts";
 import { AuditLog, type TargetSize, UNMEASURED } from "../../../services/audit/audit-log.ts";
 import type { RecentAct } from "../../../services/audit/recent-acts.ts";
 import { streamsOf } from "../../../services/cluster/units.ts";
+import type { KnownStreams } from "../../../services/groups/core/group-service.ts";
+import { fitStreams } from "../../../services/groups/core/mark-format.ts";
 import { listenerOf } from "../../../services/ownership/owner-listener.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import { sourceOfQueue } from "../../../services/queues/definitions/directory.ts";
 import { queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
 import { defaultSource } from "../../../wire/queue-settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
+import { askEveryNode } from "../metrics/every-node.ts";
 
 /** An owner that is down, or a slow store, delays an act by no more than this. */
 const MEASURE_MS_MAX = 1000;
@@ -25,7 +27,7 @@ export interface ClusterActs {
 }
 
 interface ActsRequest {
-  /** A node of 0.10.0 does not send it. That node would show a user's name even to a token from which it hides the caller. */
+  /** A node of 0.10.0 does not send it. That node would show a user's name, and a group's streams, to tokens that may not see them. */
   readonly withUsers?: boolean;
 }
 
@@ -42,6 +44,7 @@ export class ClusterAudit {
       log,
       measure: (target, name) => this.#measure(target, name),
       sourceOf: (queue) => this.#sourceOf(queue),
+      streamsOfGroup: (group) => this.#streamsOfGroup(group),
     });
   }
 
@@ -50,7 +53,7 @@ export class ClusterAudit {
     // The acts travel as text, because a member named `records` has a meaning between nodes.
     const respond = async ({ withUsers = false }: ActsRequest) => {
       const acts = this.log.recentActs;
-      return { json: JSON.stringify(withUsers ? acts : acts.map(({ user: _user, ...act }) => act)) };
+      return { json: JSON.stringify(withUsers ? acts : acts.map(({ user: _user, groupStreams: _streams, ...act }) => act)) };
     };
     this.#cluster = { core, ask: core.peers.define("recentActs", respond) };
   }
@@ -58,22 +61,23 @@ export class ClusterAudit {
   async recentActs(): Promise<ClusterActs> {
     if (this.#cluster === null) return { acts: [], complete: false };
     const { core, ask } = this.#cluster;
-    const asked = Array.from(core.metadata.view.unendedRegistrations(), async ({ name: node, addresses }) => {
-      const ofNode = (acts: readonly RecentAct[]): ClusterActs["acts"] => acts.map((act) => ({ ...act, nodeId: node.nodeId }));
-      if (sameRegistration(node, core.metadata.registration)) return ofNode(this.log.recentActs);
-      const address = addresses.pico ?? addresses.durableStreams;
-      if (address === null || core.router.isLost(node)) return null;
-      const reply = await ask({ kind: "elsewhere", address, node }, { withUsers: true }).catch(() => null);
-      return reply === null ? null : ofNode(JSON.parse(reply.json));
+    const replies = await askEveryNode<readonly RecentAct[]>(this.clock, core, {
+      here: () => this.log.recentActs,
+      elsewhere: async (to, signal) => JSON.parse((await ask(to, { withUsers: true }, signal)).json),
     });
-    const parts = await Promise.all(asked);
-    const acts = parts.flatMap((part) => part ?? []).sort((left, right) => right.atMs - left.atMs);
-    return { acts, complete: !parts.includes(null) };
+    const acts = replies.flatMap(({ nodeId, part }) => (part ?? []).map((act) => ({ ...act, nodeId })));
+    return { acts: acts.sort((left, right) => right.atMs - left.atMs), complete: replies.every(({ part }) => part !== null) };
   }
 
   #sourceOf(queue: string): string | null {
     const entry = this.#cluster?.core.metadata.view.streamByName(queueStreamName(queue)) ?? null;
     return entry === null ? null : sourceOfQueue(entry);
+  }
+
+  /** A group may have thousands of streams, so only as many are kept as its mark has. */
+  #streamsOfGroup(group: string): KnownStreams | null {
+    const streams = this.#cluster?.core.groups.directory.streamsOf(group) ?? null;
+    return streams?.othersPrefix === null ? fitStreams(streams.names) : streams;
   }
 
   async #measure(target: "stream" | "queue", name: string): Promise<TargetSize> {

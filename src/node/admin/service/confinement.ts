@@ -4,10 +4,16 @@ import { matches } from "../../../domain/auth/matcher.ts";
 import { ACT_TARGETS } from "../../../services/audit/acts.ts";
 import type { AuditEntry } from "../../../services/audit/entry.ts";
 import { type Grant, mayViewConsumers, mayViewConsumersUnder } from "../../../services/auth/grant.ts";
+import type { GroupFilter } from "../../../services/groups/core/group-service.ts";
+import { mayListGroup } from "../../../services/groups/group-access.ts";
+import { sourceOfQueue } from "../../../services/queues/definitions/directory.ts";
 import { QueueAccess } from "../../../services/queues/definitions/queue-access.ts";
+import { queueOfStream, queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
+import type { NodeCore } from "../../core/node-core.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { AuditedAct } from "../schemas/audit.ts";
 import type { ClusterResponse, StreamResponse } from "../schemas/cluster.ts";
+import type { Warnings } from "../schemas/warnings.ts";
 import type { ClusterActs } from "./cluster-audit.ts";
 
 type Act = typeof AuditedAct.static;
@@ -21,6 +27,21 @@ export function checkConfinement(grant: Grant | null, name: string): void {
   if (grant?.isConfined === true) grant.requireAll([], [{ exact: name }]);
 }
 
+/** Returns the names of the groups or queues that the token may view. It loads none. */
+export async function listVisible(
+  node: Pick<NodeCore, "metadata" | "groups">,
+  grant: Grant,
+  kind: "group" | "queue",
+): Promise<readonly string[]> {
+  if (kind === "group") {
+    const filter: GroupFilter = { prefix: "", accepts: (group, streams) => mayListGroup(grant, group, streams) };
+    return (await node.groups.list(filter, null, Number.POSITIVE_INFINITY)).groups;
+  }
+  const access = new QueueAccess(grant);
+  const entries = node.metadata.view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
+  return entries.filter((entry) => access.isListed(queueOfStream(entry.name), sourceOfQueue(entry))).map(({ name }) => queueOfStream(name));
+}
+
 export function confineCluster(grant: Grant | null, cluster: Cluster): Cluster {
   if (grant?.isConfined !== true) return cluster;
   return { ...cluster, busiestStreams: cluster.busiestStreams.filter(({ name, topic }) => grant.covers(topic?.name ?? name)) };
@@ -32,9 +53,28 @@ export function confineActivity(grant: Grant | null, activity: Activity): Activi
   return {
     ...activity,
     errors: [],
-    subscriptions: { ...activity.subscriptions, failing: [] },
-    loops: activity.loops.map((loop) => (loop.lastError === null ? loop : { ...loop, lastError: HIDDEN })),
+    subscriptions: confineSubscriptions(grant, activity.subscriptions),
+    loops: activity.loops.map(hideLastError),
   };
+}
+
+export function confineWarnings(grant: Grant | null, warnings: Omit<Warnings, "isLimited">): Warnings {
+  if (grant?.isConfined !== true) return { ...warnings, isLimited: false };
+  const nodes = warnings.nodes.map((node) => ({
+    ...node,
+    errors: [],
+    subscriptions: confineSubscriptions(grant, node.subscriptions),
+    failingLoops: node.failingLoops.map(hideLastError),
+  }));
+  return { ...warnings, nodes, isLimited: true };
+}
+
+function confineSubscriptions(grant: Grant, subscriptions: Activity["subscriptions"]): Activity["subscriptions"] {
+  return { ...subscriptions, failing: subscriptions.failing.filter(({ root }) => mayViewConsumersUnder(grant, `${root}/`)) };
+}
+
+function hideLastError(loop: Activity["loops"][number]): Activity["loops"][number] {
+  return loop.lastError === null ? loop : { ...loop, lastError: HIDDEN };
 }
 
 /** A token also learns of other tokens only if it may list them, and of the keys of jobs only if it may view jobs. */
@@ -48,7 +88,11 @@ export function confineActs(grant: Grant | null, acts: ClusterActs["acts"]): Act
   const isVisible = (act: AuditEntry): boolean => {
     const target = ACT_TARGETS[act.act];
     if (target === "token") return mayList(act.name);
-    return !grant.isConfined || (target === "stream" ? grant.covers(act.name) : coversQueue(act));
+    if (!grant.isConfined) return true;
+    if (target === "group") return act.groupStreams !== undefined && mayListGroup(grant, act.name, act.groupStreams);
+    // The name is the subscription's path, which begins with its root.
+    if (target === "subscription") return mayViewConsumersUnder(grant, act.name.slice(0, act.name.indexOf("/__ds/") + 1));
+    return target === "stream" ? grant.covers(act.name) : coversQueue(act);
   };
   const maySeeDetail = (act: AuditEntry): boolean => {
     // A token without streams is not confined, but it may view no job.
@@ -69,7 +113,7 @@ export function confineActs(grant: Grant | null, acts: ClusterActs["acts"]): Act
   });
 }
 
-function toListed({ queueSource: _source, hasSeveralTargets: _several, ...act }: ClusterActs["acts"][number]): Act {
+function toListed({ queueSource: _source, groupStreams: _streams, hasSeveralTargets: _several, ...act }: ClusterActs["acts"][number]): Act {
   return act;
 }
 

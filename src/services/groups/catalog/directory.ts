@@ -174,6 +174,12 @@ export class GroupDirectory {
     }
   }
 
+  /** Returns null if there is no such group. */
+  streamsOf(group: string): KnownStreams | null {
+    const entry = this.deps.metadata.view.streamByName(groupStreamName(group));
+    return entry === null ? null : this.#streamsOf(entry);
+  }
+
   #streamsOf(entry: StreamEntry): KnownStreams {
     const coordinator = this.lookup.ifLoaded(entry.streamId);
     if (coordinator !== null) return { names: coordinator.streamNames(), othersPrefix: null };

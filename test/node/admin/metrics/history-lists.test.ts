@@ -1,0 +1,66 @@
+import { expect, test } from "bun:test";
+import { SAMPLE_INTERVAL_MS } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
+import { GroupSampler } from "../../../../src/node/admin/metrics/group-sampler.ts";
+import { History } from "../../../../src/node/admin/metrics/history.ts";
+import { HistorySampler } from "../../../../src/node/admin/metrics/history-sampler.ts";
+import { QueueSampler } from "../../../../src/node/admin/metrics/queue-sampler.ts";
+import { ManualClock, settled } from "../../../support/manual-clock.ts";
+import { startMemoryCore } from "../../../support/memory-core.ts";
+import { silentLog } from "../../../support/silent-log.ts";
+import { record } from "../../../support/test-node.ts";
+
+async function startSamplers() {
+  const clock = new ManualClock();
+  const core = await startMemoryCore(clock);
+  const groups = new GroupSampler(clock, silentLog, () => core);
+  const queues = new QueueSampler(clock, silentLog, () => core);
+  const history = new HistorySampler(clock, core, groups, queues);
+  groups.start();
+  queues.start();
+  const stop = () => {
+    for (const sampler of [groups, queues, history]) sampler.stop();
+  };
+  return { clock, core, history, [Symbol.dispose]: stop };
+}
+
+test("a group with a large lag and no members is stalled, although its producer is idle", async () => {
+  using samplers = await startSamplers();
+  const { clock, core, history } = samplers;
+  await settled(core.cluster.ensure("/orders"));
+  await settled(core.cluster.append("/orders", new Array(1200).fill("a").map(record)));
+  for (const [group, position] of Object.entries({ billing: 0, current: 1190 })) {
+    await settled(core.groups.commit(group, [{ unit: "/orders", position, metadata: null, streamId: null }], null));
+  }
+  expect((await history.read({ kind: "group" })).groups).toMatchObject({ groupCount: 2, sampledCount: 0 });
+  for (let round = 0; round < 2; round++) await clock.advance(SAMPLE_INTERVAL_MS);
+  const stalled = [{ name: "billing", value: 1200 }];
+  expect((await history.read({ kind: "group" })).groups).toEqual({ groupCount: 2, sampledCount: 2, stalledCount: 1, stalled });
+  expect((await history.read({ kind: "group" }, ["current"])).groups).toEqual({
+    groupCount: 1,
+    sampledCount: 1,
+    stalledCount: 0,
+    stalled: [],
+  });
+});
+
+test("a caller who may see only some queues gets their dead letters and totals", async () => {
+  using samplers = await startSamplers();
+  const { clock, core, history } = samplers;
+  for (const name of ["own", "foreign"]) {
+    await settled(core.queues.create(name, {}));
+    await settled(core.queues.send(name, [record("a")]));
+    const { messages } = await settled(core.queues.receive(name, { max: 1, waitMs: 0, leaseMs: null }, new AbortController().signal));
+    await settled(core.queues.settle(name, { reject: messages }));
+  }
+  for (let round = 0; round < 2; round++) await clock.advance(SAMPLE_INTERVAL_MS);
+  const { dead, jobs } = await history.read({ kind: "queue" }, ["own"]);
+  expect(dead).toEqual([{ name: "own", value: 1 }]);
+  expect(jobs).toMatchObject({ queueCount: 1, sampledCount: 1, dead: 1 });
+});
+
+test("a series stands still only if it has had one value for the whole span", () => {
+  const history = new History(10);
+  const series = { stuck: [9, 5, 5, 5], draining: [9, 5, 4, 3], new: [0, 0, 5, 5] };
+  for (const [name, values] of Object.entries(series)) for (const [at, value] of values.entries()) history.add(name, [at * 1000, value]);
+  expect(Object.keys(series).filter((name) => history.standsStill(name, 3000, 2000))).toEqual(["stuck"]);
+});
