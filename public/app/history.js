@@ -8,15 +8,17 @@ const INTERVAL_MS = 15_000;
 /** A longer pause between samples is drawn as a gap. */
 const PAUSE_MS_MAX = 40_000;
 
-/** Calls `onHistory` now and after each sample. It stops if the token may not read the history. */
-export function watchHistory(query, { feed, signal }, onHistory) {
+/** Calls `onHistory` now and after each sample, or `onFailure` if the request fails. It stops if the token may not read the history. */
+export function watchHistory(query, { feed, signal }, onHistory, onFailure = () => {}) {
   let dueMs = 0;
   const refresh = async () => {
     if (performance.now() < dueMs || document.hidden || feed.denials.has("cluster")) return;
     dueMs = performance.now() + INTERVAL_MS;
     const [{ value, reason }] = await Promise.allSettled([sendForJson(`/admin/history${encodeQuery(query)}`, { signal })]);
     if (reason?.status === 403) dueMs = Number.POSITIVE_INFINITY;
-    if (value !== undefined && !signal.aborted) onHistory(value.value);
+    if (signal.aborted) return;
+    if (value === undefined) onFailure();
+    else onHistory(value.value);
   };
   feed.listen(() => feed.link === "live" && refresh(), signal);
   void refresh();

@@ -3,7 +3,7 @@
  * them and the token allows them. If the node does not respond, polling backs off and the last data is kept and marked as stale.
  */
 import { permissions } from "./auth/permissions.js";
-import { withFullScope } from "./auth/scope.js";
+import { toTextMatchers, withFullScope } from "./auth/scope.js";
 import { session } from "./auth/session.js";
 import { backoffMs } from "./backoff.js";
 import { nodeNowMs } from "./node-clock.js";
@@ -87,6 +87,12 @@ export class NodeFeed {
   get nodeNowMs() {
     if (this.activity === null) return nodeNowMs();
     return this.activity.nowMs + (performance.now() - this.activity.receivedAtMs);
+  }
+
+  /** Whether the token covers only some streams. */
+  get isLimited() {
+    const streams = toTextMatchers(this.identity?.scope.streams ?? []);
+    return streams.length > 0 && !streams.some(({ prefix }) => prefix === "" || prefix === "/");
   }
 
   async #poll(signal) {

@@ -7,7 +7,7 @@
  *   #/streams/orders?segment=3              one segment or partition of a topic
  *   #/streams/orders?view=records&position=…   one page of a topic's records
  *   #/streams/orders?text=lyon&since=…      a search; it also takes `key`, `header` and `until`
- *   #/queues?prefix=a&cursor=…              list of work queues
+ *   #/queues?prefix=a&cursor=…              list of work queues; `id=order-7` finds that job in them
  *   #/queues/emails                         one queue; its whole name is percent-encoded
  *   #/queues/emails?tab=dead&search=lyon    one tab of its jobs, with a search
  *   #/queues/emails?tab=dead&error=…        the dead letters whose error has this pattern
@@ -80,7 +80,7 @@ export function parseRoute(hash) {
   const list = /^\/(streams|subscriptions|queues|groups)\/?$/.exec(path)?.[1];
   const [prefix, cursor, search, sort, root] = ["prefix", "cursor", "search", "sort", "root"].map((name) => parameters.get(name) ?? "");
   if (list === "groups") return { page: list, prefix, cursor, sort };
-  if (list === "queues") return { page: list, prefix, search, cursor, sort };
+  if (list === "queues") return { page: list, prefix, search, cursor, sort, id: parameters.get("id") ?? "" };
   if (list === "subscriptions") return { page: list, cursor, sort };
   if (path.startsWith("/subscriptions/")) {
     const id = decodeOrNull(path.slice("/subscriptions/".length));

@@ -1,16 +1,16 @@
 /** The dialogs that reset and delete a group. The node refuses to delete one that has members; for a reset, this page checks that. */
 
 import { confirmByName, showToast } from "../dialogs.js";
-import { choiceRow, element, field } from "../dom.js";
+import { choiceRow, element, field, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
-import { mapLimited } from "../map-limited.js";
+import { nodeNowMs } from "../node-clock.js";
 import { makeTimeInput } from "../pages/record-controls.js";
-import { RequestError } from "../requests.js";
-import { groupsHref, parseOffset } from "../routes.js";
-import { findPositionAt, headOfStream } from "../streams-api.js";
-import { readLayout } from "../topic/api.js";
+import { errorMessage } from "../requests.js";
+import { groupsHref } from "../routes.js";
+import { typedCount } from "../typed-values.js";
 import { commitOffsets, deleteGroup, describeGroup, readOffsets } from "./api.js";
-import { firstUncommittedOffset } from "./lag.js";
+import { firstUncommittedOffset, formatTotalLag } from "./lag.js";
+import { describeEffect, planMoves, unitsOfNames } from "./reset-plan.js";
 import { parseUnit, unitNoun } from "./units.js";
 
 const TARGETS = [
@@ -18,10 +18,13 @@ const TARGETS = [
   ["end", "End"],
   ["time", "Time"],
 ];
-const EFFECTS = {
-  start: "The group reads again from the oldest record.",
-  end: "The group skips every record that it has not read.",
+const MEANINGS = {
+  start: "The group continues with the oldest record.",
+  end: "The group continues after the newest record.",
 };
+const FUTURE_NOTE = "That time is in the future, so the group moves to the present end, and reads all that is appended from now on.";
+/** Counting takes requests for each partition, so it waits until the user pauses. */
+const COUNT_DELAY_MS = 200;
 
 /** Resets one of the group's `units`, or if that is null, whole streams and topics. */
 export async function openResetDialog(name, group, unit, onDone) {
@@ -43,7 +46,7 @@ export async function openResetDialog(name, group, unit, onDone) {
     fields.offset = field("Next offset to read", offset, hint);
   }
   let target = unit === null ? "start" : "offset";
-  const targetField = () => fields[target] ?? element("p", {}, EFFECTS[target]);
+  const targetField = () => fields[target] ?? element("p", {}, MEANINGS[target]);
   const slot = element("div", {}, targetField());
   const targets = choiceRow("Reset to", unit === null ? TARGETS : [...TARGETS, ["offset", "Offset"]], target, (chosen) => {
     target = chosen;
@@ -51,43 +54,93 @@ export async function openResetDialog(name, group, unit, onDone) {
     // The radio button's own input event came before the target changed.
     slot.dispatchEvent(new Event("input", { bubbles: true }));
   });
-  confirmByName({
+
+  const preview = makePreview(async (signal) => {
+    const to = { target, sinceMs: new Date(time.value).getTime(), offset: target === "offset" ? typedCount(offset) : null };
+    if (target === "time" && Number.isNaN(to.sinceMs)) throw new Error("Enter a complete date and time.");
+    if (target === "offset" && to.offset === null) throw new Error("Enter an offset.");
+    const chosen = scope.value === "" ? names : [scope.value];
+    const units = unit === null ? await unitsOfNames(chosen) : [{ unit: unit.unit, ...parseUnit(unit.unit, new Set()) }];
+    const moves = await planMoves(units, to, signal);
+    if (moves.length === 0) throw new Error("The group has no stream to reset.");
+    const effect = describeEffect(moves, await requireGroup(name), await readOffsets(name));
+    return { moves, effect, note: target === "time" && to.sinceMs > nodeNowMs() ? FUTURE_NOTE : "" };
+  });
+  for (const part of [scope, slot]) part.addEventListener("input", preview.update);
+  const dialog = confirmByName({
     title: unit === null ? "Reset this group" : `Reset one ${unitNoun({ ...group, units: [unit] })}`,
     name,
     noun: "group",
-    consequence: "The committed offsets are overwritten, so the group skips records or reads them again.",
+    consequence: "This overwrites the group's committed offsets. It deletes no record, and changes no other group.",
     fields: [
       membersWarning(group),
       unit === null ? field("Streams", scope) : element("p", { class: "name-to-type" }, element("code", {}, unit.unit)),
       targets,
       slot,
+      preview.node,
     ],
     submitLabel: "Reset",
-    isReady: () => (unit !== null || names.length > 0) && (target !== "offset" || parseOffset(offset.value) !== null),
+    isReady: () => preview.plan !== null,
     submit: async () => {
-      await assertNoMembers(name);
-      const chosen = scope.value === "" ? names : [scope.value];
-      const units =
-        unit === null ? (await mapLimited(chosen, unitsOfName)).flat() : [{ unit: unit.unit, ...parseUnit(unit.unit, new Set()) }];
-      const to = { target, sinceMs: new Date(time.value).getTime(), offset: parseOffset(offset.value) };
-      const found = await mapLimited(units, async (each) => [each.unit, { position: await findPosition(each, to) }]);
-      const offsets = found.filter(([, { position }]) => position !== null);
-      // The search can take a while.
-      await assertNoMembers(name);
-      await commitOffsets(name, Object.fromEntries(offsets));
-      const previous = Number.isInteger(unit?.position) ? `. It was at ${formatCount(unit.position)}` : "";
-      showToast(`Reset ${formatNumberOf(offsets.length, "offset")} of ${name}${previous}`);
+      const { moves, effect } = preview.plan;
+      const committed = await readOffsets(name);
+      const current = await requireGroup(name);
+      if (current.members.length > 0)
+        throw new Error("The group still has members, which would overwrite the new offsets. Stop them first.");
+      if (describeEffect(moves, current, committed) !== effect) {
+        preview.update();
+        throw new Error("The group has moved since its records were counted. Check the new count, and confirm again.");
+      }
+      await commitOffsets(name, Object.fromEntries(moves.map((move) => [move.unit, { position: move.position }])));
+      const previous = committed[unit?.unit]?.position;
+      showToast(
+        `Reset ${formatNumberOf(moves.length, "offset")} of ${name}${previous === undefined ? "" : `. It was at ${formatCount(previous)}`}`,
+      );
       onDone();
     },
   });
+  dialog.addEventListener("close", preview.stop);
+  preview.update();
 }
 
-export function openDeleteGroupDialog(name, group, navigate) {
+/** Shows the effect of `makePlan(signal)`. Its `plan` is null unless that effect is on the screen. */
+function makePreview(makePlan) {
+  const node = element("p", { class: "warning reset-effect", role: "status" });
+  let counting = new AbortController();
+  let timer = null;
+  const count = async (signal) => {
+    const [{ value: plan = null, reason }] = await Promise.allSettled([makePlan(signal)]);
+    if (signal.aborted) return;
+    preview.plan = plan;
+    setText(node, plan === null ? errorMessage(reason) : `${plan.effect} ${plan.note}`.trim());
+    // The dialog checks whether it is ready after each input.
+    node.dispatchEvent(new Event("input", { bubbles: true }));
+  };
+  const stop = () => {
+    clearTimeout(timer);
+    counting.abort();
+  };
+  const update = () => {
+    stop();
+    counting = new AbortController();
+    preview.plan = null;
+    setText(node, "Counting the records…");
+    timer = setTimeout(count, COUNT_DELAY_MS, counting.signal);
+  };
+  const preview = { node, plan: null, update, stop };
+  return preview;
+}
+
+export async function openDeleteGroupDialog(name, group, navigate) {
+  const committed = await readOffsets(name).catch(() => null);
+  const offsets = committed === null ? "committed offsets" : formatNumberOf(Object.keys(committed).length, "committed offset");
   confirmByName({
     title: "Delete this group",
     name,
     noun: "group",
-    consequence: "The group's offsets are permanently deleted. The records stay.",
+    consequence:
+      `This permanently deletes the group and its ${offsets}, so its consumers lose their place. Its lag is ${formatTotalLag(group.units)}. ` +
+      "The records stay, unless a queue has kept them only for this group.",
     fields: [membersWarning(group)],
     submitLabel: "Delete permanently",
     submit: async () => {
@@ -105,40 +158,14 @@ function membersWarning({ members }) {
   );
 }
 
-async function assertNoMembers(name) {
+async function requireGroup(name) {
   const group = await describeGroup(name);
   if (group === null) throw new Error("The group has been deleted.");
-  if (group.members.length > 0) throw new Error("The group still has members, which would overwrite the new offsets. Stop them first.");
+  return group;
 }
 
 /** A topic whose segments are all finished has offsets, but no units. */
 async function namesOf(name, { units }) {
   const committed = await readOffsets(name).catch(() => ({}));
   return [...new Set([...units.map(({ unit }) => unit), ...Object.keys(committed)].map((unit) => parseUnit(unit, new Set()).name))].sort();
-}
-
-/** Includes the sealed segments, so that a reset to the start reads them again. */
-async function unitsOfName(name) {
-  const { kind, segments, omittedSegments } = await readLayout(name);
-  if (kind === "stream") return [{ unit: name, name, segment: null }];
-  const listed = segments.map(({ id }) => id);
-  // The layout does not say which segments it omits, but ids count up from 0.
-  const ids = omittedSegments === 0 ? listed : Array.from({ length: Math.max(...listed) + 1 }, (_, id) => id);
-  return ids.map((segment) => ({ unit: `${name}?${kind === "elastic" ? "segment" : "partition"}=${segment}`, name, segment }));
-}
-
-/** Returns null for a segment that retention has removed. */
-async function findPosition({ name, segment }, { target, sinceMs, offset }) {
-  try {
-    if (target === "time") return await findPositionAt(name, segment, sinceMs);
-    const { startOffset, nextOffset } = await headOfStream(name, segment);
-    if (target !== "offset") return target === "start" ? startOffset : nextOffset;
-    if (offset >= startOffset && offset <= nextOffset) return offset;
-    throw new Error(
-      `Offset ${formatCount(offset)} does not exist; enter one from ${formatCount(startOffset)} to ${formatCount(nextOffset)}.`,
-    );
-  } catch (error) {
-    if (segment !== null && error instanceof RequestError && error.status === 410) return null;
-    throw error;
-  }
 }

@@ -8,7 +8,6 @@ import { groupsHref } from "../routes.js";
 import { describeGroup, listGroups } from "./api.js";
 import { GROUP_COLUMNS, summarizeGroup } from "./summary.js";
 
-const PAGE_NAMES = 100;
 const COLUMNS = GROUP_COLUMNS.with(0, { ...GROUP_COLUMNS[0], listOrder: "Live groups first" });
 
 export function showGroups(root, route, { signal, navigate }) {
@@ -16,8 +15,9 @@ export function showGroups(root, route, { signal, navigate }) {
   const onSearch = (prefix) => navigate(groupsHref({ prefix, sort: current.sort }), { replace: true });
   const search = makeNameSearch("Names that begin with", "billing", onSearch, signal);
   const list = makeDescribedList({
+    noun: "group",
     columns: COLUMNS,
-    list: ({ prefix, cursor }, request) => listGroups({ prefix, cursor, limit: PAGE_NAMES, order: "use", signal: request }),
+    list: ({ prefix, cursor, limit }, request) => listGroups({ prefix, cursor, limit, order: "use", signal: request }),
     describe: (name, request) => describeGroup(name, request).then((group) => group && summarizeGroup(group)),
     hrefOf: ({ prefix, cursor, sort }) => groupsHref({ prefix, cursor, sort }),
     statusText: listText,

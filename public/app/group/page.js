@@ -3,11 +3,12 @@
 import { REQUESTS } from "../auth/permissions.js";
 import { restrict } from "../auth/restrict.js";
 import { makeChart } from "../charts.js";
-import { element, renderWhenChanged, setText } from "../dom.js";
+import { element, renderWhenChanged } from "../dom.js";
 import { formatCompact, formatCount, NO_VALUE } from "../format.js";
 import { plotHistory } from "../history.js";
 import { statTile } from "../pages/page-parts.js";
-import { errorMessage, isDenied } from "../requests.js";
+import { makeRefresher } from "../pages/refresher.js";
+import { isDenied } from "../requests.js";
 import { groupsHref } from "../routes.js";
 import { openDeleteGroupDialog, openResetDialog } from "./actions.js";
 import { describeGroup } from "./api.js";
@@ -20,7 +21,7 @@ import { unitLabel } from "./units.js";
 export function showGroup(root, { name }, { feed, signal, navigate }) {
   /** The last description, or null. */
   let shown = null;
-  const reset = (unit) => openResetDialog(name, shown, shown.units.find((each) => each.unit === unit) ?? null, refresh);
+  const reset = (unit) => openResetDialog(name, shown, shown.units.find((each) => each.unit === unit) ?? null, reload);
   const button = (label, className, onclick) => element("button", { type: "button", class: className, disabled: true, onclick }, label);
   const actions = [
     restrict(
@@ -60,19 +61,11 @@ export function showGroup(root, { name }, { feed, signal, navigate }) {
     for (const table of tables) table.show(group);
   };
 
-  let isLoading = false;
-  const refresh = async () => {
-    if (isLoading || document.hidden) return;
-    isLoading = true;
-    const [{ status, value, reason }] = await Promise.allSettled([describeGroup(name, signal)]);
-    // A token's scope never changes.
-    isLoading = isDenied(reason);
-    if (signal.aborted) return;
-    if (isDenied(reason)) present.hidden = true;
-    setText(problem, status === "fulfilled" ? "" : errorMessage(reason));
-    if (status === "fulfilled") show(value);
-    else plot(null);
+  const onFailure = (error) => {
+    if (isDenied(error)) present.hidden = true;
+    plot(null);
   };
+  const { refresh, reload } = makeRefresher({ read: () => describeGroup(name, signal), show, onFailure, problem, signal });
   feed.listen(() => {
     if (feed.link === "live") void refresh();
     else plot(null);

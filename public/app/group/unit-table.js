@@ -14,7 +14,7 @@ const ROWS_MAX = 500;
 /** `onReset` receives the name of a unit. */
 export function makeUnitTable(onReset) {
   const body = element("tbody");
-  const panel = tablePanel("Offsets", COLUMNS, body, "unit-table");
+  const panel = tablePanel("Offsets", COLUMNS, body, "unit-table card-table");
   const omittedNote = element("p", { class: "empty-line", hidden: true });
   panel.node.append(omittedNote);
   const show = (group) => {
@@ -48,11 +48,11 @@ function unitRow({ unit, memberId, blockedBy }, subscribed, onReset) {
     "tr",
     {},
     element("th", { scope: "row", class: "wrap" }, unitLink(unit, subscribed)),
-    Array.from({ length: 4 }, () => element("td", { class: "number" })),
-    element("td", { class: "mono wrap" }, memberId ?? NO_VALUE),
+    COLUMNS.slice(1, 5).map((label) => element("td", { class: "number", "data-label": label })),
+    element("td", { class: "mono wrap", "data-label": "Member" }, memberId ?? NO_VALUE),
     element(
       "td",
-      { class: "wrap" },
+      { class: "wrap", "data-label": "Blocked by" },
       blockedBy.length === 0 ? NO_VALUE : blockedBy.map((parent) => element("div", {}, unitLink(parent, subscribed))),
     ),
     element(

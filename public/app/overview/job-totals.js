@@ -11,7 +11,7 @@ const TILES = [
     "Dead letters",
     (jobs) => ({
       value: countOf(jobs, "dead"),
-      note: `and ${countOf(jobs, "succeeded")} succeeded`,
+      note: jobs.sampledCount < jobs.queueCount ? scopeOf(jobs) : `and ${countOf(jobs, "succeeded")} succeeded`,
       state: jobs.dead > 0 ? "warn" : "quiet",
     }),
   ],
@@ -20,7 +20,6 @@ const TILES = [
 export function makeJobTotals() {
   const tiles = makeTiles(TILES);
   const node = element("section", { class: "tiles", "aria-label": "Jobs", hidden: true }, tiles.nodes);
-  // A token that is limited to some streams gets no totals.
   const show = (jobs) => {
     node.hidden = jobs === undefined || jobs.queueCount === 0;
     if (!node.hidden) tiles.show(jobs);

@@ -8,6 +8,7 @@ import { makeAllClear } from "./all-clear.js";
 import { makeBacklogs } from "./backlogs.js";
 import { makeBusiestStreams } from "./busiest-streams.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
+import { makeClusterWarnings } from "./cluster-warnings.js";
 import { makeErrors } from "./errors.js";
 import { makeJobTotals } from "./job-totals.js";
 import { makeLargestStreams } from "./largest-streams.js";
@@ -21,6 +22,8 @@ import { makeTiles, STATS, STORAGE, SUMMARY } from "./tiles.js";
 import { makeCharts } from "./traffic-charts.js";
 import { makeTransactions } from "./transactions.js";
 
+const LIMITED = "Your token covers only some streams, so the queues, groups and acts of the others are left out.";
+
 export function showOverview(root, _route, { feed, signal }) {
   const headline = element("p", { class: "headline" });
   const subline = element("p", { class: "subline" });
@@ -32,7 +35,14 @@ export function showOverview(root, _route, { feed, signal }) {
   const jobs = makeJobTotals();
   const allClear = makeAllClear();
   const backlogs = makeBacklogs({ feed, signal }, allClear, jobs.show);
+  const setTokenGap = allClear.addGap();
+  let report = null;
+  const warnings = makeClusterWarnings(signal, (latest) => {
+    report = latest;
+    show();
+  });
   const tables = {
+    warnings,
     busiest: makeBusiestStreams(),
     loops: makeLoops(),
     nodes: makeNodes(),
@@ -68,7 +78,7 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];
   const head = element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline);
-  root.append(head, denied, tables.memory.alert, loops.alert, subscriptions.alert, outbox.alert, ...sections);
+  root.append(head, denied, warnings.alert, tables.memory.alert, loops.alert, subscriptions.alert, outbox.alert, ...sections);
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);
@@ -81,7 +91,8 @@ export function showOverview(root, _route, { feed, signal }) {
     for (const tiles of [summary, storage, stats]) tiles.show(feed);
     if (feed.activity !== null && feed.link !== "stale")
       for (const chart of charts) chart.show(feed.activity.samples, feed.nodeNowMs, feed.activity.startedAtMs);
-    for (const table of Object.values(tables)) table.show(feed);
+    for (const table of Object.values(tables)) table.show(feed, report);
+    setTokenGap(feed.isLimited && denied.hidden ? LIMITED : null);
   };
   feed.listenToAll(show, signal);
   show();

@@ -1,13 +1,16 @@
-/** The overview's alert about this node's failing subscriptions. */
+/** The overview's alert about the failing subscriptions of all nodes. */
 import { element, renderWhenChanged } from "../dom.js";
 import { formatNumberOf } from "../format.js";
 import { subscriptionHref } from "../routes.js";
+import { withThisNode } from "./cluster-warnings.js";
 
 export function makeSubscriptions() {
   const alert = element("ul", { class: "alert subscriptions-alert", role: "alert", hidden: true });
-  const show = ({ activity }) => {
-    const { failingCount = 0, failing = [] } = activity?.subscriptions ?? {};
-    const total = `Failing on this node in all: ${formatNumberOf(failingCount, "subscription")}`;
+  const show = (feed, report) => {
+    const parts = withThisNode(report, feed).map(({ subscriptions }) => subscriptions);
+    const failing = parts.flatMap((part) => part.failing);
+    const failingCount = parts.reduce((sum, part) => sum + part.failingCount, 0);
+    const total = `Failing in all${feed.isLimited ? ", with those that your token does not cover" : ""}: ${formatNumberOf(failingCount, "subscription")}`;
     renderWhenChanged(alert, [failing, total], () => [
       ...failing.map(failureLine),
       ...(failingCount > failing.length ? [element("li", {}, total)] : []),

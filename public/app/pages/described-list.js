@@ -1,80 +1,146 @@
-/** A list whose rows each need a request of their own, such as groups. It shows a page of names at once, and fills in the rows. */
+/**
+ * A list whose rows each need a request of their own, such as groups. In the node's order, it shows a page of names at once, and fills in
+ * the rows. In any other, it lists all names and ranks them, and the route's cursor is the number of rows before the page.
+ */
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { mapLimited } from "../map-limited.js";
-import { errorMessage } from "../requests.js";
+import { errorMessage, waitingOutLimits } from "../requests.js";
+import { parseOffset } from "../routes.js";
+import { listAll } from "./list-all.js";
 import { makeListLoader } from "./list-loader.js";
 import { makeListPager } from "./list-pager.js";
-import { makeSortControls, sortItems } from "./list-sort.js";
+import { ListRanking } from "./list-ranking.js";
+import { isListOrder, makeSortControls, sortItems } from "./list-sort.js";
+import { makeSortNote } from "./sort-note.js";
 
+const PAGE_ROWS = 100;
 const RENDER_DELAY_MS = 100;
+/** A request may bring its queue or group into a node's memory. So a sort makes more only if the user asks, and then does not refresh. */
+const CHECKS_MAX = 300;
 
 /**
- * `list(route, signal)` returns `{ items, next? }`, and `describe(item, signal)` an item's summary, or null if it is gone. The
- * columns are those of `list-sort.js` with `cell`. The first column's functions get `{ item }`, and the others' `{ item, summary }`.
+ * `list(route, signal)` returns `{ items, stored?, next? }` for the route's `cursor` and `limit`. `describe(item, signal)` returns an item's
+ * summary, or null if it is gone. The columns are those of `list-sort.js` and `list-ranking.js`, with `cell`. The first column's
+ * functions get `{ item }`, and the others' `{ item, summary }`.
  */
-export function makeDescribedList({ columns, list, describe, hrefOf, statusText, emptyState, navigate, signal }) {
+export function makeDescribedList({ noun, columns, list, describe, hrefOf, statusText, emptyState, navigate, signal }) {
   let current = null;
+  /** `{ rows, next, coverage }`. */
   let page = null;
-  /** `{ summary }` or `{ problem }` by item, kept across refreshes. */
-  let results = new Map();
-  const sort = makeSortControls(columns, (order) => navigate(hrefOf({ ...current, sort: order }), { replace: true, state: history.state }));
+  /** `{ ranking, isCut, readAtMs, checksMax }` for a sorted list that is too long to refresh. It serves all of that list's pages. */
+  let snapshot = null;
+  const sort = makeSortControls(columns, (order) => navigate(hrefOf({ ...current, sort: order, cursor: "" }), { replace: true }));
   const body = element("tbody");
   const table = element("table", { class: "streams-table labelled-table" }, sort.head, body);
   const empty = element("div", { class: "empty", hidden: true });
   const panel = element("div", { class: "panel table-panel" }, table, empty);
   const status = element("p", { class: "list-status", role: "status" });
   const pager = makeListPager(hrefOf, navigate);
+  const note = makeSortNote(noun, {
+    onCheckAll: () => {
+      snapshot.checksMax = Number.POSITIVE_INFINITY;
+      void load();
+    },
+    onRefresh: () => {
+      snapshot = null;
+      void load();
+    },
+  });
 
-  const keyOf = (item) => JSON.stringify(item);
   const sortable = columns.map((column, at) =>
     at === 0 || column.value === undefined ? column : { ...column, value: (row) => (row.summary === undefined ? null : column.value(row)) },
   );
   const showRows = () => {
-    const rows = page.items.map((item) => ({ item, ...results.get(keyOf(item)) }));
-    const sorted = sortItems(rows, sortable, current.sort);
+    // The rows of a ranked page are in order before they are described.
+    const isRanked = page.coverage !== null && page.rows.some((row) => !isDescribed(row));
+    const sorted = isRanked ? page.rows : sortItems(page.rows, sortable, current.sort);
     renderWhenChanged(body, sorted, () => sorted.map((row) => tableRow(columns, row)));
   };
   const showPage = (shown) => {
     page = shown;
-    const isEmpty = page.items.length === 0;
+    const isEmpty = page.rows.length === 0;
     showRows();
     table.hidden = isEmpty;
     empty.hidden = !isEmpty;
     if (isEmpty) renderWhenChanged(empty, current, () => emptyState(current));
-    setText(status, isEmpty ? "" : statusText(page, current));
+    setText(status, isEmpty ? "" : statusText({ items: page.rows, next: page.next }, current));
+    note.show(page.coverage);
     pager.show(current, page.next);
   };
-  let timer = null;
-  const fetchPage = async (request) => {
-    const listed = await list(current, request);
-    results = new Map(listed.items.map((item) => [keyOf(item), results.get(keyOf(item))]));
-    showPage(listed);
-    delete panel.dataset.loading;
-    await mapLimited(listed.items, async (item) => {
-      const result = await describe(item, request).then(
-        (summary) => (summary === null ? { problem: "deleted" } : { summary }),
+
+  const describeRows = (rows, request, onProgress) =>
+    mapLimited(rows, async (row) => {
+      const { summary, problem } = await waitingOutLimits(() => describe(row.item, request)).then(
+        (found) => (found === null ? { problem: "deleted" } : { summary: found }),
         (error) => ({ problem: errorMessage(error) }),
       );
       request.throwIfAborted();
-      results.set(keyOf(item), result);
-      if (timer !== null) return;
-      timer = setTimeout(() => {
-        timer = null;
-        showRows();
-      }, RENDER_DELAY_MS);
+      Object.assign(row, { summary, problem });
+      onProgress();
     });
-    return listed;
+  let timer = null;
+  const showRowsSoon = () => {
+    if (timer !== null) return;
+    timer = setTimeout(() => {
+      timer = null;
+      showRows();
+    }, RENDER_DELAY_MS);
   };
-  const load = makeListLoader({ fetchPage, showPage, panel, status, signal });
+  /** A row that is on the screen keeps its figures until the new ones arrive. */
+  const showAndDescribe = async (wanted, request) => {
+    const earlier = new Map(page?.rows.map((row) => [JSON.stringify(row.item), row]));
+    const missing = wanted.rows.filter((row) => !isDescribed(row));
+    const standIns = new Map(missing.map((row) => [row, { ...(earlier.get(JSON.stringify(row.item)) ?? row) }]));
+    const shown = { ...wanted, rows: wanted.rows.map((row) => standIns.get(row) ?? row) };
+    showPage(shown);
+    delete panel.dataset.loading;
+    await describeRows([...standIns.values()], request, showRowsSoon);
+    return shown;
+  };
+
+  const fetchInListOrder = async (request) => {
+    const { items, next } = await list({ ...current, sort: "", limit: PAGE_ROWS }, request);
+    return showAndDescribe({ rows: items.map((item) => ({ item })), next, coverage: null }, request);
+  };
+  const fetchSorted = async (request) => {
+    const from = parseOffset(current.cursor) ?? 0;
+    let listed = snapshot;
+    if (listed === null) {
+      const { rows, isCut } = await listAll((paging) => list({ ...current, ...paging }, request));
+      if (from === 0 && rows.length <= PAGE_ROWS) return showAndDescribe({ rows, coverage: null }, request);
+      listed = { ranking: new ListRanking(rows, columns, current.sort), isCut, readAtMs: Date.now(), checksMax: CHECKS_MAX };
+      if (rows.length > CHECKS_MAX) snapshot = listed;
+    }
+    const { ranking, isCut, readAtMs, checksMax } = listed;
+    let checkedCount = 0;
+    const onProgress = () => {
+      checkedCount += 1;
+      if (snapshot !== null) note.showProgress(checkedCount);
+    };
+    await ranking.establish(from + PAGE_ROWS, checksMax, (rows) => describeRows(rows, request, onProgress));
+    const { rows, uncheckedCount } = ranking.page(from, PAGE_ROWS);
+    const total = ranking.rows.length;
+    const coverage = { total, isCut, uncheckedCount, failedCount: ranking.failedCount, readAtMs: snapshot === null ? null : readAtMs };
+    return showAndDescribe({ rows, next: from + PAGE_ROWS < total ? String(from + PAGE_ROWS) : undefined, coverage }, request);
+  };
+  const fetchPage = (request) => (isListOrder(columns, current.sort) ? fetchInListOrder(request) : fetchSorted(request));
+  const load = makeListLoader({ fetchPage, showPage, isRefreshed: () => snapshot === null, panel, status, signal });
+
   const update = (route) => {
-    const isOnlySorted =
-      page !== null && route.sort !== current.sort && hrefOf({ ...route, sort: "" }) === hrefOf({ ...current, sort: "" });
+    const isSameBut = (ignored) => current !== null && hrefOf({ ...route, ...ignored }) === hrefOf({ ...current, ...ignored });
+    const hasAllRows = page !== null && panel.dataset.loading === undefined && current.cursor === "" && page.next === undefined;
+    const isOnlySorted = hasAllRows && route.sort !== current.sort && isSameBut({ sort: "" });
+    if (!isSameBut({ cursor: "" })) snapshot = null;
     current = route;
     sort.show(route.sort);
     if (isOnlySorted) showPage(page);
     else void load();
   };
-  return { nodes: [sort.menu, panel, element("div", { class: "list-foot" }, status, pager.node)], update, load };
+  return { nodes: [note.node, sort.menu, panel, element("div", { class: "list-foot" }, status, pager.node)], update, load };
+}
+
+function isDescribed({ summary, problem }) {
+  return summary !== undefined || problem !== undefined;
 }
 
 function tableRow([first, ...others], row) {

@@ -5,7 +5,7 @@
  */
 import { element } from "../dom.js";
 
-function parseOrder(columns, order) {
+export function parseOrder(columns, order) {
   const column = columns.find(({ key, value }) => value !== undefined && key === order.replace(/^-/, ""));
   if (column !== undefined) return { column, sign: order.startsWith("-") ? -1 : 1 };
   return { column: columns[0].listOrder === undefined ? columns[0] : null, sign: 1 };
@@ -13,6 +13,11 @@ function parseOrder(columns, order) {
 
 function isOwnOrder(columns, column, sign) {
   return column === null || (column === columns[0] && sign === 1 && column.listOrder === undefined);
+}
+
+export function isListOrder(columns, order) {
+  const { column, sign } = parseOrder(columns, order);
+  return isOwnOrder(columns, column, sign);
 }
 
 /** Items without a value come last in both directions. */

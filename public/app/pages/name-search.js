@@ -1,5 +1,6 @@
 /** The search box above a list of names. */
 import { element } from "../dom.js";
+import { typedText } from "../typed-values.js";
 
 const DEBOUNCE_MS = 200;
 
@@ -25,11 +26,11 @@ export function makeNameSearch(label, placeholder, onSearch, signal) {
   let typing = null;
   input.addEventListener("input", () => {
     clearTimeout(typing);
-    typing = setTimeout(() => onSearch(input.value), DEBOUNCE_MS);
+    typing = setTimeout(() => onSearch(typedText(input)), DEBOUNCE_MS);
   });
   signal.addEventListener("abort", () => clearTimeout(typing));
   const show = (text) => {
-    if (document.activeElement !== input) input.value = text;
+    if (document.activeElement !== input && typedText(input) !== text) input.value = text;
   };
   return { node, show };
 }

@@ -15,9 +15,9 @@ const WITHHELD_PER_REQUEST_MAX = 1000;
 /** The source of each queue that has been described. The outputs of its jobs are streams below that name. */
 const sources = new Map();
 
-/** Returns one page of names as `{ items, next? }`. */
-export async function listQueues({ prefix, search = "", cursor, limit, signal }) {
-  return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, cursor, limit }), { signal })).value;
+/** Returns one page of names as `{ items, stored?, next? }`. */
+export async function listQueues({ prefix, search = "", stored, cursor, limit, signal }) {
+  return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, stored, cursor, limit }), { signal })).value;
 }
 
 /** Returns the settings and the counts, or null if the queue does not exist. */

@@ -1,4 +1,4 @@
-/** The list of work queues, one page at a time, with the counts of each. */
+/** The list of work queues, one page at a time, with the counts of each, and the box that finds a job in them. */
 import { REQUESTS } from "../auth/permissions.js";
 import { restrict } from "../auth/restrict.js";
 import { element } from "../dom.js";
@@ -10,15 +10,15 @@ import { makeNameSearch } from "../pages/name-search.js";
 import { queueHref, queuesHref } from "../routes.js";
 import { describeQueue, listQueues } from "./api.js";
 import { openCreateQueueDialog } from "./dialogs/create.js";
+import { makeIdBox } from "./find/id-box.js";
 import { describePausedKeys } from "./key-limits.js";
 import { lacksWorker } from "./workers.js";
-
-const PAGE_NAMES = 100;
 
 const countColumn = (key, label) => ({
   key,
   label,
   value: ({ summary }) => summary[key],
+  atMost: ({ stored }) => stored?.records,
   cell: ({ summary }) => formatCount(summary[key]),
 });
 
@@ -28,35 +28,69 @@ export const COLUMNS = [
   countColumn("leased", "Leased"),
   countColumn("delayed", "Delayed"),
   { ...countColumn("dead", "Dead"), cell: deadCell },
-  { key: "oldest", label: "Oldest", value: ({ summary }) => summary.oldestAgeMs, cell: ({ summary }) => formatOldest(summary) },
+  {
+    key: "oldest",
+    label: "Oldest",
+    value: ({ summary }) => summary.oldestAgeMs,
+    atMost: ({ stored }) => (stored?.records === 0 ? 0 : undefined),
+    cell: ({ summary }) => formatOldest(summary),
+  },
 ];
 
-export function showQueues(root, route, { signal, navigate }) {
+export function showQueues(root, route, { feed, signal, navigate }) {
   let current = route;
-  const onSearch = (text) => navigate(queuesHref({ search: text.trim(), sort: current.sort }), { replace: true });
+  const onSearch = (text) => navigate(queuesHref({ search: text, sort: current.sort, id: current.id }), { replace: true });
   const search = makeNameSearch("Names that contain", "emails", onSearch, signal);
-  const list = makeDescribedList({
+  const idBox = makeIdBox({ feed, signal, navigate });
+  const create = element("button", { type: "button", class: "primary", onclick: () => openCreateQueueDialog(navigate) }, "Create queue");
+  restrict(create, REQUESTS.createQueue);
+  const head = element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Queues"), create);
+  root.append(head, element("div", { class: "search-pair" }, search.node, idBox.form), idBox.results);
+  /** Null during a search for an id, because refreshing the list would keep its queues in memory too. */
+  let list = null;
+  const update = (wanted) => {
+    current = wanted;
+    // Only a link sets a prefix. Typing replaces it with a search.
+    search.show(current.search || current.prefix);
+    idBox.update(current);
+    if (current.id !== "") {
+      list?.remove();
+      list = null;
+      return;
+    }
+    list ??= appendList(root, { signal, navigate });
+    list.update(current);
+  };
+  update(route);
+  return { title: "Queues", update };
+}
+
+function appendList(root, { signal, navigate }) {
+  const removal = new AbortController();
+  const { nodes, update } = makeDescribedList({
+    noun: "queue",
     columns: COLUMNS,
-    list: (wanted, request) => listQueues({ ...wanted, limit: PAGE_NAMES, signal: request }),
+    list: (wanted, request) => listQueues({ ...wanted, stored: storedFor(wanted.sort), signal: request }),
     describe: describeQueue,
     hrefOf: (wanted) => queuesHref({ prefix: wanted.prefix, search: wanted.search, cursor: wanted.cursor, sort: wanted.sort }),
     statusText,
     emptyState,
     navigate,
-    signal,
+    signal: AbortSignal.any([signal, removal.signal]),
   });
-  const create = element("button", { type: "button", class: "primary", onclick: () => openCreateQueueDialog(navigate) }, "Create queue");
-  restrict(create, REQUESTS.createQueue);
-  const head = element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Queues"), create);
-  root.append(head, search.node, ...list.nodes);
-  const update = (wanted) => {
-    current = wanted;
-    // Only a link sets a prefix. Typing replaces it with a search.
-    search.show(current.search || current.prefix);
-    list.update(current);
+  root.append(...nodes);
+  const remove = () => {
+    removal.abort();
+    for (const node of nodes) node.remove();
   };
-  update(route);
-  return { title: "Queues", update };
+  return { update, remove };
+}
+
+/** Returns which of a queue's streams bound the column of this order. */
+function storedFor(order) {
+  const key = order.replace(/^-/, "");
+  if (key === "" || key === "name") return null;
+  return key === "dead" ? "dead" : "all";
 }
 
 export function formatOldest({ oldestAgeMs }) {

@@ -38,9 +38,10 @@ export function locate(root, path) {
   return query === undefined ? { name, segment: null, label: name } : { name, segment: query.split("=")[1], label: `${name}?${query}` };
 }
 
+/** Returns false if the subscription exists already, with this configuration. */
 export async function createSubscription(name, config) {
   const request = { method: "PUT", headers: { "content-type": "application/json" }, body: JSON.stringify(config) };
-  await sendForText(pathOf(name, { limit: 1 }), { ...request, timeoutMs: WRITE_TIMEOUT_MS });
+  return (await sendForText(pathOf(name, { limit: 1 }), { ...request, timeoutMs: WRITE_TIMEOUT_MS })).response.status === 201;
 }
 
 export async function setWebhookUrl(name, url) {

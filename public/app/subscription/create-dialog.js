@@ -2,6 +2,7 @@
 import { openDialog, showToast } from "../dialogs.js";
 import { choiceRow, element, field, textInput } from "../dom.js";
 import { subscriptionHref } from "../routes.js";
+import { typedList, typedText } from "../typed-values.js";
 import { createSubscription } from "./api.js";
 
 const TYPES = [
@@ -32,37 +33,44 @@ export function openCreateSubscriptionDialog(navigate, covered) {
     // The radio button's own input event came before the type changed.
     slot.dispatchEvent(new Event("input", { bubbles: true }));
   });
-  const names = () => streams.value.split("\n").flatMap((line) => line.trim() || []);
+  const names = () => typedList(streams);
   openDialog({
     title: "Create a subscription",
     content: [
       field("Id", id),
-      field("Pattern", pattern, "* matches one segment of a name, and ** any number. Existing streams start at their ends"),
-      field("Streams", streams, "One name per line, in addition to the pattern or instead of it"),
+      field(
+        "Pattern",
+        pattern,
+        "* stands for one part of a name between slashes, and ** for any number. Existing streams start at their ends",
+      ),
+      field("Streams", streams, "Names, separated by commas or line breaks, in addition to the pattern or instead of it"),
       types,
       slot,
       element(
         "details",
         { class: "more-settings", open: root.value !== "" },
         element("summary", {}, "More settings"),
-        field("Root", root, "The path before /__ds. The names above are relative to it"),
-        field("Lease in seconds", lease, "How long a worker keeps a wake without a request"),
+        field("Root", root, "A folder, such as /shop. The names above are inside it"),
+        field("Lease in seconds", lease, "If a woken worker is silent for this long, another is woken"),
         field("Description", description),
       ),
     ],
     submitLabel: "Create",
-    isReady: () => id.value !== "" && (pattern.value !== "" || names().length > 0) && (type === "webhook" ? url : wakeStream).value !== "",
+    isReady: () =>
+      typedText(id) !== "" && (typedText(pattern) !== "" || names().length > 0) && typedText(type === "webhook" ? url : wakeStream) !== "",
     submit: async () => {
-      const name = { id: id.value, root: root.value.replace(/^\/?/, "/").replace(/\/$/, "") };
-      await createSubscription(name, {
+      if (typedList(pattern).length > 1)
+        throw new Error("A subscription has one pattern. If the comma is part of it, put it in double quotes.");
+      const name = { id: typedText(id), root: typedText(root).replace(/^\/?/, "/").replace(/\/$/, "") };
+      const isNew = await createSubscription(name, {
         type,
-        ...(type === "webhook" ? { webhook: { url: url.value.trim() } } : { wake_stream: toPath(wakeStream.value) }),
-        pattern: pattern.value.trim(),
+        ...(type === "webhook" ? { webhook: { url: url.value.trim() } } : { wake_stream: toPath(typedText(wakeStream)) }),
+        pattern: typedText(pattern),
         streams: names().map(toPath),
         lease_ttl_ms: lease.valueAsNumber * 1000,
-        description: description.value || null,
+        description: description.value.trim() || null,
       });
-      showToast(`Created ${name.id}`);
+      showToast(isNew ? `Created ${name.id}` : `${name.id} exists already, with these settings`);
       navigate(subscriptionHref(name));
     },
   });

@@ -10,8 +10,6 @@ import { describeSubscription, listSubscriptions } from "./api.js";
 import { openCreateSubscriptionDialog } from "./create-dialog.js";
 import { statusTag, TYPE_NAMES } from "./page.js";
 
-const PAGE_NAMES = 100;
-
 const COLUMNS = [
   { key: "id", label: "Id", isText: true, value: ({ item }) => item.id, cell: ({ item }) => nameCell(item) },
   { key: "state", label: "Status", isText: true, value: ({ summary }) => summary.status, cell: ({ summary }) => statusTag(summary) },
@@ -22,8 +20,9 @@ const COLUMNS = [
 
 export function showSubscriptions(root, route, { feed, signal, navigate }) {
   const list = makeDescribedList({
+    noun: "subscription",
     columns: COLUMNS,
-    list: ({ cursor }, request) => listSubscriptions({ cursor, limit: PAGE_NAMES, signal: request }),
+    list: ({ cursor, limit }, request) => listSubscriptions({ cursor, limit, signal: request }),
     describe: async (name, request) => {
       const found = await describeSubscription(name, 1, request);
       return found && { status: found.status, type: found.type, linkCount: found.linkCount, lag: found.lag };

@@ -6,12 +6,13 @@ import { element, field, renderWhenChanged, setText, textInput } from "../dom.js
 import { formatCount, formatDuration, formatInstant, formatNumberOf } from "../format.js";
 import { definitionList, panel } from "../pages/details-view.js";
 import { statTile } from "../pages/page-parts.js";
+import { makeRefresher } from "../pages/refresher.js";
 import { tablePanel } from "../pages/table-panel.js";
-import { errorMessage } from "../requests.js";
-import { streamHref, subscriptionsHref } from "../routes.js";
+import { streamHref, subscriptionHref, subscriptionsHref } from "../routes.js";
 import { deleteSubscription, describeSubscription, locate, setWebhookUrl } from "./api.js";
 
 export const TYPE_NAMES = { webhook: "webhook", "pull-wake": "wake stream" };
+const COLUMNS = ["Stream", "Position", "End offset", "Lag", "Linked by"];
 const ROWS_MAX = 500;
 
 export function statusTag({ status }) {
@@ -20,16 +21,17 @@ export function statusTag({ status }) {
 
 export function showSubscription(root, route, { feed, signal, navigate }) {
   const name = { root: route.root, id: route.id };
+  /** The last description, or null. */
+  let shown = null;
   const tags = element("p", { class: "tags" });
   const remove = element(
     "button",
-    { type: "button", class: "danger-quiet", disabled: true, onclick: () => openDeleteDialog(name, navigate) },
+    { type: "button", class: "danger-quiet", disabled: true, onclick: () => openDeleteDialog(name, shown, navigate) },
     "Delete",
   );
-  let webhookUrl = null;
   const changeUrl = element(
     "button",
-    { type: "button", hidden: true, onclick: () => openWebhookDialog(name, webhookUrl, refresh) },
+    { type: "button", hidden: true, onclick: () => openWebhookDialog(name, shown.webhook.url, reload) },
     "Change webhook",
   );
   restrict(remove, REQUESTS.deleteSubscription);
@@ -39,7 +41,7 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
   const tiles = element("div", { class: "tiles small-tiles" });
   const facts = element("div");
   const body = element("tbody");
-  const links = tablePanel("Linked streams", ["Stream", "Position", "Tail", "Lag", "Linked by"], body);
+  const links = tablePanel("Linked streams", COLUMNS, body, "card-table");
   const omitted = element("p", { class: "empty-line", hidden: true });
   links.node.append(omitted);
   const present = element("div", { class: "panel-column", hidden: true }, failure, tiles, panel("Configuration", facts), links.node);
@@ -62,8 +64,8 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
     present.hidden = subscription === null;
     missing.hidden = subscription !== null;
     remove.disabled = subscription === null;
-    webhookUrl = subscription?.webhook?.url ?? null;
-    changeUrl.hidden = webhookUrl === null;
+    shown = subscription;
+    changeUrl.hidden = !subscription?.webhook;
     renderWhenChanged(tags, [subscription?.status], () => (subscription === null ? [] : [statusTag(subscription)]));
     if (subscription === null) return;
     const { links: listed, linkCount, pendingCount, lag, last_error: error, next_attempt_at: nextAttempt, ...config } = subscription;
@@ -75,23 +77,14 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
       statTile("With new records", formatCount(pendingCount)),
     );
     renderWhenChanged(facts, config, () => [definitionList(properties(name, config))]);
-    const shown = listed.toSorted(compareLinks);
-    renderWhenChanged(body, shown, () => shown.map(linkRow));
+    const rows = listed.toSorted(compareLinks);
+    renderWhenChanged(body, rows, () => rows.map(linkRow));
     links.showEmpty(linkCount === 0 ? "No stream that it follows exists yet." : null);
-    omitted.hidden = shown.length < ROWS_MAX || linkCount <= shown.length;
-    setText(omitted, `and ${formatNumberOf(linkCount - shown.length, "more stream")} with no greater lag`);
+    omitted.hidden = rows.length < ROWS_MAX || linkCount <= rows.length;
+    setText(omitted, `and ${formatNumberOf(linkCount - rows.length, "more stream")} with no greater lag`);
   };
 
-  let isLoading = false;
-  const refresh = async () => {
-    if (isLoading || document.hidden) return;
-    isLoading = true;
-    const [{ status, value, reason }] = await Promise.allSettled([describeSubscription(name, ROWS_MAX, signal)]);
-    isLoading = false;
-    if (signal.aborted) return;
-    setText(problem, status === "fulfilled" ? "" : errorMessage(reason));
-    if (status === "fulfilled") show(value);
-  };
+  const { refresh, reload } = makeRefresher({ read: () => describeSubscription(name, ROWS_MAX, signal), show, problem, signal });
   feed.listen(() => {
     if (feed.link === "live") void refresh();
   }, signal);
@@ -127,8 +120,10 @@ function linkRow(link) {
     "tr",
     {},
     element("th", { scope: "row", class: "wrap" }, streamLink(link)),
-    [link.position, link.tail, link.lag].map((value) => element("td", { class: "number" }, formatCount(value))),
-    element("td", {}, link.type === "glob" ? "pattern" : "name"),
+    [link.position, link.tail, link.lag].map((value, at) =>
+      element("td", { class: "number", "data-label": COLUMNS[at + 1] }, formatCount(value)),
+    ),
+    element("td", { "data-label": COLUMNS.at(-1) }, link.type === "glob" ? "pattern" : "name"),
   );
 }
 
@@ -137,9 +132,16 @@ function openWebhookDialog(name, currentUrl, onChanged) {
   url.value = currentUrl;
   openDialog({
     title: "Change the webhook",
-    content: [field("Webhook URL", url, "The cursors stay. A wake that has not been delivered goes to the new URL at once")],
+    subject: subscriptionHref(name),
+    content: [
+      field(
+        "Webhook URL",
+        url,
+        "The subscription keeps its place in each stream. A wake that has not been delivered goes to the new URL at once",
+      ),
+    ],
     submitLabel: "Save",
-    isReady: () => url.value.trim() !== "",
+    isReady: ({ isChanged }) => isChanged(url) && url.value.trim() !== "",
     submit: async () => {
       await setWebhookUrl(name, url.value.trim());
       showToast(`Changed the webhook of ${name.id}`);
@@ -148,12 +150,15 @@ function openWebhookDialog(name, currentUrl, onChanged) {
   });
 }
 
-function openDeleteDialog(name, navigate) {
+function openDeleteDialog(name, { linkCount, lag }, navigate) {
   confirmByName({
     title: "Delete this subscription",
     name: name.id,
     noun: "subscription",
-    consequence: "The subscription and its cursors are permanently deleted, and no more wakes are sent. The records stay.",
+    consequence:
+      `This permanently deletes the subscription and its place in ${formatNumberOf(linkCount, "stream")}. ` +
+      `No worker is woken again${lag === 0 ? "" : `, not even for the ${formatNumberOf(lag, "record")} that it has yet to handle`}. ` +
+      "The records stay, unless a queue has kept them only for this subscription.",
     submitLabel: "Delete permanently",
     submit: async () => {
       await deleteSubscription(name);

@@ -71,7 +71,6 @@ describeInBrowser("operations", () => {
       await page.getByText("The group still has members").waitFor();
       await send("DELETE", `${group}/members/${memberId}`);
       await page.getByLabel("Next offset to read").fill("6");
-      await page.getByRole("dialog").getByRole("button", { name: "Reset" }).click();
       await page.getByText("Offset 6 does not exist; enter one from 0 to 5").waitFor();
       await page.getByLabel("Next offset to read").fill("3");
       await submit(page, "Reset");

@@ -11,7 +11,7 @@ import { type Action, createTeam, type Visit } from "./role-actions.ts";
 
 /** The buttons that change nothing on the node. Any other must be disabled for a viewer. */
 const LOOKING =
-  /^(First|Previous|Next|Latest|Older|Newer|Go|Jump|Search|Stop|Continue|Apply|Show .*|Expand all|Clear|Copy|Save all matches|Measure|Count again)$/;
+  /^(First|Previous|Next|Latest|Older|Newer|Go|Jump|Search|Stop|Continue|Apply|Show .*|Expand all|Clear|Copy|Save all matches|Measure|Find in all queues|Count again)$/;
 
 describeInBrowser("roles", () => {
   let dashboard: Dashboard;

@@ -1,0 +1,37 @@
+/** The line above a sorted list of many pages. It says which rows the sort covers, and when they were read. */
+import { element, renderWhenChanged } from "../dom.js";
+import { formatClock, formatCount, formatNumberOf } from "../format.js";
+
+/** `show` takes `{ total, isCut, uncheckedCount, failedCount, readAtMs }`, or null. `readAtMs` is null while the list refreshes itself. */
+export function makeSortNote(noun, { onCheckAll, onRefresh }) {
+  const node = element("p", { class: "sort-note", role: "status", hidden: true });
+  const button = (label, onclick) => [" ", element("button", { type: "button", onclick }, label)];
+  const show = (coverage) => {
+    node.hidden = coverage === null;
+    if (coverage === null) return;
+    const { isCut, uncheckedCount, failedCount, readAtMs } = coverage;
+    node.toggleAttribute("data-incomplete", isCut || uncheckedCount > 0 || failedCount > 0);
+    renderWhenChanged(node, coverage, () => [
+      sentencesOf(noun, coverage).join(" "),
+      ...(uncheckedCount > 0 ? button("Check them too", onCheckAll) : []),
+      ...(readAtMs === null ? [] : button("Refresh", onRefresh)),
+    ]);
+  };
+  const showProgress = (checkedCount) => {
+    node.hidden = false;
+    renderWhenChanged(node, checkedCount, () => [`Sorting: ${formatNumberOf(checkedCount, noun)} checked so far…`]);
+  };
+  return { node, show, showProgress };
+}
+
+function sentencesOf(noun, { total, isCut, uncheckedCount, failedCount, readAtMs }) {
+  const all = formatNumberOf(total, noun);
+  const sentences = [];
+  if (isCut) sentences.push(`Only the first ${all} are included, so search for a part of the list.`);
+  if (uncheckedCount > 0)
+    sentences.push(`This sort is incomplete: ${formatCount(uncheckedCount)} of ${all} were not checked, and may belong here.`);
+  if (failedCount > 0) sentences.push(`${formatCount(failedCount)} of ${all} could not be read, and come last.`);
+  if (sentences.length === 0) sentences.push(`Sorted across all ${all}.`);
+  if (readAtMs !== null) sentences.push(`The figures are from ${formatClock(readAtMs)}.`);
+  return sentences;
+}

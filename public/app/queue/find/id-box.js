@@ -1,0 +1,82 @@
+/** The box above the list of queues that finds a job's id in any of them. The id is in the route, and its results replace the list. */
+import { element, ignoringRepeats, renderWhenChanged, setText, textInput } from "../../dom.js";
+import { formatNumberOf } from "../../format.js";
+import { queuesHref } from "../../routes.js";
+import { typedText } from "../../typed-values.js";
+import { hrefOfMatch, isComplete, resultNodes } from "./id-results.js";
+import { IdSearch } from "./id-search.js";
+
+/** How many queues are asked before the user has to ask for the rest. */
+const FIRST_QUEUES = 100;
+
+export function makeIdBox({ feed, signal, navigate }) {
+  let route = null;
+  let search = null;
+  /** Only a search that the user has just sent opens its match. Otherwise Back could never leave that page. */
+  let isSubmitted = false;
+  const input = textInput("order-7");
+  input.id = "job-id";
+  const onsubmit = (event) => {
+    event.preventDefault();
+    isSubmitted = true;
+    navigate(queuesHref({ ...filterOf(route), id: typedText(input) }));
+  };
+  const label = element("label", { for: input.id }, "Job id");
+  const form = element(
+    "form",
+    { class: "search-row", onsubmit },
+    label,
+    input,
+    element("button", { type: "submit" }, "Find in all queues"),
+  );
+  const content = element("div", { class: "panel-column" });
+  const onclick = ignoringRepeats(() => (search.isRunning ? search.stop() : void search.run(Number.POSITIVE_INFINITY)));
+  const button = element("button", { type: "button", onclick });
+  const back = element("a", {}, "Back to the list");
+  const results = element("section", { class: "panel id-results", "aria-label": "Jobs with this id", hidden: true }, content);
+  results.append(element("div", { class: "id-actions" }, button, back));
+
+  const render = () => {
+    if (search === null) return;
+    const { matches, gaps, pending, isRunning, error } = search;
+    const key = [route, matches, gaps.length, pending?.size, isRunning, error?.message];
+    renderWhenChanged(content, key, () => resultNodes(search, limitsOf(route, feed)));
+    button.hidden = !isRunning && pending?.size === 0;
+    if (isRunning) setText(button, "Stop");
+    else setText(button, pending === null ? "Try again" : `Search ${formatNumberOf(pending.size, "more queue")}`);
+  };
+  const start = async (opensMatch) => {
+    const started = new IdSearch(route.id, filterOf(route), render);
+    search = started;
+    await started.run(FIRST_QUEUES);
+    const isOnlyMatch = started.matches.length === 1 && isComplete(started);
+    if (opensMatch && isOnlyMatch && search === started && !signal.aborted) navigate(hrefOfMatch(started.id, started.matches[0]));
+  };
+  const update = (wanted) => {
+    // One step in the history reports the route twice.
+    const isRepeat = !isSubmitted && JSON.stringify(wanted) === JSON.stringify(route);
+    if (isRepeat) return;
+    if (wanted.id !== route?.id && wanted.id !== typedText(input)) input.value = wanted.id;
+    route = wanted;
+    search?.stop();
+    search = null;
+    results.hidden = route.id === "";
+    back.setAttribute("href", queuesHref(filterOf(route)));
+    if (route.id !== "") void start(isSubmitted);
+    isSubmitted = false;
+  };
+  signal.addEventListener("abort", () => search?.stop());
+  return { form, results, update };
+}
+
+function filterOf({ prefix, search }) {
+  return { prefix, search };
+}
+
+function limitsOf({ prefix, search }, feed) {
+  return [
+    prefix !== "" && `Only queues that begin with "${prefix}" are included.`,
+    search !== "" && `Only queues whose names contain "${search}" are included.`,
+    feed.isLimited && "Queues that your token does not cover are left out.",
+  ].filter(Boolean);
+}
