@@ -1,0 +1,144 @@
+/**
+ * Measures two pages of the dashboard in Chromium, on a node with many queues and little memory: the list sorted by dead letters, and the
+ * search for a job's id. Each is opened right after a restart, when no queue is in memory, and then once more.
+ *
+ *   bun bench/queue-list.ts [--queues 5000] [--memory-limit 256MiB] [--source]
+ *
+ * Every queue has a waiting job. Every tenth also has up to 20 dead letters, and every fifth keeps a finished job. The time runs from the
+ * change of the address, in a tab that has the dashboard open, until the page is complete.
+ */
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import type { Page } from "playwright-core";
+import { mapConcurrently } from "../src/lib/async/map-concurrently.ts";
+import { MIB } from "../src/lib/units.ts";
+import { launchChromium } from "../test/support/chromium.ts";
+import { describeMachine } from "./lib/machine.ts";
+import { renderTable } from "./lib/report.ts";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
+import { ourServer } from "./lib/subjects.ts";
+
+const TEAM_QUEUES = 100;
+const DEAD_LETTERS_MAX = 20;
+const CONCURRENT_FILLS = 128;
+const PAGE_MS_MAX = 120_000;
+
+interface Visit {
+  readonly what: string;
+  readonly hash: string;
+  readonly untilComplete: (page: Page) => Promise<void>;
+}
+
+const VISITS: readonly Visit[] = [
+  {
+    what: "all queues by dead letters",
+    hash: "#/queues?sort=-dead",
+    untilComplete: async (page) => {
+      await page.getByText(/^Sorted across all/).waitFor();
+      await page.locator("[data-cell=pending]").first().waitFor({ state: "detached" });
+      const most = await page.locator("[data-cell=dead]").first().textContent();
+      if (most !== String(DEAD_LETTERS_MAX)) throw new Error(`the first queue has ${most} dead letters`);
+    },
+  },
+  {
+    what: "an id in 100 named queues",
+    hash: "#/queues?search=team-1%2F&id=order-199",
+    untilComplete: async (page) => {
+      await page.getByText(`Searched ${TEAM_QUEUES} queues`).waitFor();
+      await page.locator(".id-matches").getByText("team-1/queue-199").waitFor();
+    },
+  },
+  {
+    what: "an unknown id in the likeliest 100",
+    hash: "#/queues?id=unknown",
+    untilComplete: (page) => page.getByText(/^Not searched: /).waitFor(),
+  },
+];
+
+const { values } = parseArgs({
+  options: {
+    queues: { type: "string", default: "5000" },
+    "memory-limit": { type: "string", default: "256MiB" },
+    source: { type: "boolean", default: false },
+  },
+});
+const program = { id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source } as const;
+const subject = ourServer({ ...program, flags: ["--memory-limit", values["memory-limit"]] });
+for (const line of describeMachine()) console.log(line);
+console.log(subject.description);
+
+const directory = makeTempDirectory();
+try {
+  await fill();
+  await measure();
+} finally {
+  removeDirectory(directory);
+}
+
+/** This node has no memory limit, which would only make the queues take turns. */
+async function fill(): Promise<void> {
+  const prepared = await ourServer({ ...program, flags: [] }).prepare(join(directory, "data"));
+  const server = await ServerProcess.start(prepared, join(directory, "log"));
+  try {
+    const numbers = Array.from({ length: Number(values.queues) }, (_, number) => number);
+    await mapConcurrently(numbers, CONCURRENT_FILLS, (number) => fillQueue(`${prepared.endpoints.pico}`, number));
+  } finally {
+    await server.stop();
+  }
+}
+
+async function measure(): Promise<void> {
+  const prepared = await subject.prepare(join(directory, "data"));
+  const admin = new URL(prepared.probe.url).origin;
+  const browser = await launchChromium();
+  if (browser === null) throw new Error("Chromium is not installed");
+  let server: ServerProcess | null = null;
+  try {
+    const rows = [["page", "when", "ms", "node's CPU ms", "queues in memory", "resident MiB"]];
+    for (const visit of VISITS) {
+      await server?.stop();
+      server = await ServerProcess.start(prepared, join(directory, "log"));
+      for (const when of ["after a restart", "again"]) {
+        const page = await browser.newPage();
+        page.setDefaultTimeout(PAGE_MS_MAX);
+        await page.goto(`${admin}/#/subscriptions`);
+        await page.getByText("No subscriptions yet").waitFor();
+        const cpuSeconds = server.cpuSeconds();
+        const startedMs = performance.now();
+        await page.evaluate(`location.hash = ${JSON.stringify(visit.hash)}`);
+        await visit.untilComplete(page);
+        const times = [performance.now() - startedMs, (server.cpuSeconds() - cpuSeconds) * 1000];
+        const { queues } = await send("GET", `${admin}/admin/memory`);
+        rows.push([visit.what, when, ...[...times, queues.count, server.residentBytes() / MIB].map((value) => value.toFixed(0))]);
+        await page.close();
+      }
+    }
+    console.log(`\n${values.queues} queues\n\n${renderTable(rows)}`);
+  } finally {
+    await browser.close();
+    await server?.kill();
+  }
+}
+
+async function fillQueue(pico: string, number: number): Promise<void> {
+  const name = `team-${Math.floor(number / TEAM_QUEUES)}/queue-${number}`;
+  const url = `${pico}/_sys/queues/${encodeURIComponent(name)}`;
+  const keepsFinished = number % 5 === 1;
+  await send("PUT", url, keepsFinished ? { finishedJobs: `/${name}/finished` } : {});
+  const deadCount = number % 10 === 0 ? 1 + ((number / 10) % DEAD_LETTERS_MAX) : 0;
+  const endedCount = keepsFinished ? 1 : deadCount;
+  if (endedCount > 0) {
+    for (let at = 0; at < endedCount; at++) await send("POST", `${url}/messages`, { id: `ended-${at}`, body: "job" });
+    const { messages } = await send("POST", `${url}/receive`, { max: endedCount });
+    const receipts: string[] = messages.map(({ receipt }: { receipt: string }) => receipt);
+    await send("POST", `${url}/settle`, keepsFinished ? { ack: receipts } : { reject: receipts.map((receipt) => ({ receipt })) });
+  }
+  await send("POST", `${url}/messages`, { id: `order-${number}`, body: "job" });
+}
+
+async function send(method: string, url: string, body?: object) {
+  const response = await fetch(url, { method, headers: { "content-type": "application/json" }, body: body && JSON.stringify(body) });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`${method} ${url} returned ${response.status}: ${text}`);
+  return JSON.parse(text);
+}
