@@ -20,7 +20,7 @@ import { ourServer } from "./lib/subjects.ts";
 
 const TEAM_QUEUES = 100;
 const DEAD_LETTERS_MAX = 20;
-const CONCURRENT_FILLS = 128;
+const CONCURRENT_FILLS = 32;
 const PAGE_MS_MAX = 120_000;
 
 interface Visit {

@@ -42,10 +42,14 @@ export function makeDescribedList({ noun, columns, list, describe, hrefOf, statu
       void load();
     },
     onRefresh: () => {
-      snapshot = null;
+      dropSnapshot();
       void load();
     },
   });
+  const dropSnapshot = () => {
+    snapshot = null;
+    note.show(null);
+  };
 
   const sortable = columns.map((column, at) =>
     at === 0 || column.value === undefined ? column : { ...column, value: (row) => (row.summary === undefined ? null : column.value(row)) },
@@ -130,7 +134,7 @@ export function makeDescribedList({ noun, columns, list, describe, hrefOf, statu
     const isSameBut = (ignored) => current !== null && hrefOf({ ...route, ...ignored }) === hrefOf({ ...current, ...ignored });
     const hasAllRows = page !== null && panel.dataset.loading === undefined && current.cursor === "" && page.next === undefined;
     const isOnlySorted = hasAllRows && route.sort !== current.sort && isSameBut({ sort: "" });
-    if (!isSameBut({ cursor: "" })) snapshot = null;
+    if (!isSameBut({ cursor: "" })) dropSnapshot();
     current = route;
     sort.show(route.sort);
     if (isOnlySorted) showPage(page);
