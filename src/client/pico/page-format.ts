@@ -23,7 +23,11 @@ export function toBinaryTag(jsonTag: string): string {
 }
 
 function mayHaveSchema({ key, headers, body }: PicoRecord): boolean {
-  return [key, body].some((bytes) => bytes?.[0] === 0 || bytes?.[0] === 1) || headers.some(({ name }) => name.endsWith("_schema_id"));
+  return startsLikeSchemaId(key) || startsLikeSchemaId(body) || headers.some(({ name }) => name.endsWith("_schema_id"));
+}
+
+function startsLikeSchemaId(bytes: Uint8Array | null): boolean {
+  return bytes?.[0] === 0 || bytes?.[0] === 1;
 }
 
 type FormatParameters =

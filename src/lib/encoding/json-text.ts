@@ -26,9 +26,15 @@ export function hasHalfSurrogate(text: string): boolean {
   return false;
 }
 
-/** Whether the text is one JSON value that is not nested too deeply. */
+/** Whether the text is one JSON value that is not nested too deeply. Counting its brackets is much faster than finding its depth. */
 export function isShallowJson(text: string): boolean {
-  return isJson(text) && (text.length <= 2 * DEPTH_MAX || depthOf(text) <= DEPTH_MAX);
+  return isJson(text) && (countUpTo(text, "{", DEPTH_MAX) + countUpTo(text, "[", DEPTH_MAX) < DEPTH_MAX || depthOf(text) <= DEPTH_MAX);
+}
+
+function countUpTo(text: string, character: string, countMax: number): number {
+  let count = 0;
+  for (let at = text.indexOf(character); at >= 0 && count < countMax; at = text.indexOf(character, at + 1)) count += 1;
+  return count;
 }
 
 /** Whether the text is one JSON value. It takes little memory, however many values the text has. */
