@@ -11,6 +11,8 @@ const END_OF_ARRAY = 16;
 const END_OF_OBJECT = 32;
 
 export class JsonGrammar {
+  /** The deepest nesting of the value so far. */
+  deepest = 0;
   #expected = VALUE;
   /** For each open array or object, `END_OF_ARRAY` or `END_OF_OBJECT`. */
   #ends = new Uint8Array(32);
@@ -38,6 +40,7 @@ export class JsonGrammar {
   restart(): void {
     this.#expected = VALUE;
     this.#depth = 0;
+    this.deepest = 0;
     this.#afterValue = NOTHING;
   }
 
@@ -49,6 +52,7 @@ export class JsonGrammar {
       this.#ends = grown;
     }
     this.#ends[this.#depth++] = end;
+    this.deepest = Math.max(this.deepest, this.#depth);
     this.#afterValue = ITEM_SEPARATOR | end;
     return true;
   }

@@ -1,22 +1,28 @@
 /** Inspects JSON as text. Parsing and printing it again would round large numbers and reorder members. */
 
-import { COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "./ascii.ts";
+import { utf8Decoder, utf8Encoder } from "../bytes.ts";
+import { BACKSLASH, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "./ascii.ts";
 import { JsonGrammar } from "./json-grammar.ts";
-import { END, isLiteral, type JsonSource, JsonTokens } from "./json-tokens.ts";
-import { tryParseJson } from "./json-value.ts";
+import { END, type JsonSource, JsonTokens } from "./json-tokens.ts";
+import { acceptTokens } from "./valid-tokens.ts";
 
 /** Common parsers reject deeper nesting; jq 1.6 stops at 256 levels and counts an object as two. */
 export const DEPTH_MAX = 100;
-/** Parsing is the fastest check, but its result can take forty times the memory of the text. */
-const PARSED_LENGTH_MAX = 256 * 1024;
 const SURROGATE_ESCAPE = /\\u[dD][89a-fA-F]/;
 const ESCAPES = /\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..|\\./g;
 /** The length of `\ud800`. */
 const SINGLE_ESCAPE_LENGTH = 6;
 
-/** Whether the text is one JSON value that other parsers accept too. DuckDB, for example, rejects half of a surrogate pair. */
-export function isPortableJson(text: string): boolean {
-  return !hasHalfSurrogate(text) && isShallowJson(text);
+const grammar = /* @__PURE__ */ new JsonGrammar();
+
+/** Whether the UTF-8 is one JSON value that other parsers accept too. DuckDB, for example, rejects half of a surrogate pair. */
+export function isPortableJson(bytes: Uint8Array, depthMax = DEPTH_MAX): boolean {
+  return isJsonWithin(bytes, depthMax) && !(bytes.includes(BACKSLASH) && hasHalfSurrogate(utf8Decoder.decode(bytes)));
+}
+
+function isJsonWithin(bytes: Uint8Array, depthMax: number): boolean {
+  grammar.restart();
+  return acceptTokens(bytes, grammar) === bytes.length && grammar.isComplete && grammar.deepest <= depthMax;
 }
 
 /** JavaScript writes such an escape for a text that was cut inside an emoji. */
@@ -26,31 +32,14 @@ export function hasHalfSurrogate(text: string): boolean {
   return false;
 }
 
-/** Whether the text is one JSON value that is not nested too deeply. Counting its brackets is much faster than finding its depth. */
+/** Whether the text is one JSON value that is not nested too deeply. */
 export function isShallowJson(text: string): boolean {
-  return isJson(text) && (countUpTo(text, "{", DEPTH_MAX) + countUpTo(text, "[", DEPTH_MAX) < DEPTH_MAX || depthOf(text) <= DEPTH_MAX);
-}
-
-function countUpTo(text: string, character: string, countMax: number): number {
-  let count = 0;
-  for (let at = text.indexOf(character); at >= 0 && count < countMax; at = text.indexOf(character, at + 1)) count += 1;
-  return count;
+  return isJsonWithin(utf8Encoder.encode(text), DEPTH_MAX);
 }
 
 /** Whether the text is one JSON value. It takes little memory, however many values the text has. */
 export function isJson(text: string): boolean {
-  if (text.length <= PARSED_LENGTH_MAX) return isParsable(text);
-  const tokens = new JsonTokens(text);
-  const grammar = new JsonGrammar();
-  for (let first = tokens.next(); first !== END; first = tokens.next()) {
-    if (!grammar.accept(first)) return false;
-    if ((first === QUOTE || isLiteral(first)) && !isParsable(text.slice(tokens.start, tokens.end))) return false;
-  }
-  return grammar.isComplete;
-}
-
-function isParsable(text: string): boolean {
-  return tryParseJson(text) !== undefined;
+  return isJsonWithin(utf8Encoder.encode(text), Number.POSITIVE_INFINITY);
 }
 
 /** Returns valid JSON on one line, without white space around it. */

@@ -347,7 +347,7 @@ test.each([1, 2, 3])(
       const [text = "", columns] = await decode(Uint8Array.from(bytes));
       outcomes.add(columns === undefined);
       if (columns === undefined) expect(text).toMatch(/schema \d+: (it|its|an?|field|more) /);
-      else expect([text, isPortableJson(text) && text.length < 64 * 1024]).toEqual([text, true]);
+      else expect([text, isPortableJson(Buffer.from(text)) && text.length < 64 * 1024]).toEqual([text, true]);
     }
     expect(outcomes.size).toBe(2);
   },

@@ -47,9 +47,7 @@ export function valueTypeOf(contentType: string): ValueType {
 
 /** Whether a body can go into a `value` column of this type. */
 export function fitsValueType(body: Uint8Array, type: ValueType): boolean {
-  if (type !== "json") return type === "binary" || isUtf8(body);
-  const text = decodeUtf8(body);
-  return text !== null && isPortableJson(text);
+  return type === "binary" || (isUtf8(body) && (type === "text" || isPortableJson(body)));
 }
 
 /** Splits a key or a header value into its two columns. Only one that is decoded is in both. */

@@ -8,9 +8,9 @@
  */
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
-import { isPortableJson, toJsonLine } from "../../../lib/encoding/json-text.ts";
+import { toJsonLine } from "../../../lib/encoding/json-text.ts";
 import { KIB } from "../../../lib/units.ts";
-import { type FileRecord, splitText, type ValueType, valueTypeOf } from "./columns.ts";
+import { type FileRecord, fitsValueType, splitText, type ValueType, valueTypeOf } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
 
 const CHUNK_CHARACTERS = 256 * KIB;
@@ -53,8 +53,8 @@ export class JsonLinesEncoder implements FileEncoder {
   #valueMembers(body: Uint8Array | null, decoded: FileRecord["decodedBody"]): string {
     if (decoded !== undefined) return `"value":${decoded && decodeUtf8(decoded)},"value_binary":${base64Of(body)}`;
     if (this.#valueType === "text") return textMembers("value", body);
-    const text = this.#valueType === "json" && body !== null ? decodeUtf8(body) : null;
-    if (text === null || !isPortableJson(text)) return `"value":null,"value_binary":${base64Of(body)}`;
+    const text = this.#valueType === "json" && body !== null && fitsValueType(body, "json") ? decodeUtf8(body) : null;
+    if (text === null) return `"value":null,"value_binary":${base64Of(body)}`;
     const line = toJsonLine(text);
     const isRecoverable = line === text && line !== "null" && !line.startsWith('"');
     return `"value":${line},"value_binary":${base64Of(isRecoverable ? null : body)}`;

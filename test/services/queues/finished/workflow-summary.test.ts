@@ -65,7 +65,7 @@ test("long names end the list at 16 KiB", () => {
 });
 
 test("half of a surrogate pair in a name leaves the record readable", () => {
-  expect(isPortableJson(JSON.stringify(summarize([step("\ud800"), call("\ud801", ["a"])])))).toBe(true);
+  expect(isPortableJson(Buffer.from(JSON.stringify(summarize([step("\ud800"), call("\ud801", ["a"])]))))).toBe(true);
 });
 
 test("a call has no counts if they are not known", () => {

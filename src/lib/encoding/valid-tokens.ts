@@ -1,6 +1,8 @@
-/** Finds how far a JSON string or literal is valid (RFC 8259). It works on bytes and allocates nothing, because it sees all of the input. */
-import { utf8Encoder } from "../../lib/bytes.ts";
-import { BACKSLASH, QUOTE, SPACE } from "../../lib/encoding/ascii.ts";
+/** Finds how far JSON is valid (RFC 8259). It works on bytes and allocates nothing, because it sees all of the input. */
+import { utf8Encoder } from "../bytes.ts";
+import { BACKSLASH, isJsonWhiteSpace, QUOTE, SPACE } from "./ascii.ts";
+import type { JsonGrammar } from "./json-grammar.ts";
+import { isLiteral } from "./json-tokens.ts";
 
 const [PLUS, MINUS, DOT, ZERO, NINE, UPPER_E, LOWER_E] = [0x2b, 0x2d, 0x2e, 0x30, 0x39, 0x45, 0x65];
 const SHORT_ESCAPES = new Set(utf8Encoder.encode('"\\/bfnrt'));
@@ -9,6 +11,23 @@ const UNICODE_ESCAPE = /^u[\da-fA-F]{4}/;
 const UNICODE_ESCAPE_BYTES = 6;
 
 export const JSON_WORDS: readonly string[] = ["true", "false", "null"];
+
+/** Advances the grammar by each token. Returns the start of the first one that is invalid or not allowed, or else the length of `bytes`. */
+export function acceptTokens(bytes: Uint8Array, grammar: JsonGrammar, words: readonly string[] = JSON_WORDS): number {
+  for (let at = 0; at < bytes.length; ) {
+    const start = at;
+    const first = bytes[at++] ?? 0;
+    if (first === QUOTE) {
+      at = endOfStringContent(bytes, at);
+      if (bytes[at++] !== QUOTE) return start;
+    } else if (isLiteral(first)) {
+      at = endOfLiteral(bytes, start, words);
+      if (at < bytes.length && isLiteral(bytes[at] ?? 0)) return start;
+    } else if (isJsonWhiteSpace(first)) continue;
+    if (!grammar.accept(first)) return start;
+  }
+  return bytes.length;
+}
 
 /** Returns the position of the closing quote, or else of a control character, of an invalid escape, or of the end of `bytes`. */
 export function endOfStringContent(bytes: Uint8Array, start: number): number {
@@ -25,7 +44,7 @@ export function endOfStringContent(bytes: Uint8Array, start: number): number {
 }
 
 /** Returns the position after the number or the one of `words` that is at `start`. Returns `start` if there is neither. */
-export function endOfLiteral(bytes: Uint8Array, start: number, words: readonly string[]): number {
+function endOfLiteral(bytes: Uint8Array, start: number, words: readonly string[]): number {
   const end = endOfNumber(bytes, start);
   if (end > start) return end;
   for (const word of words) if (hasWord(bytes, start, word)) return start + word.length;
