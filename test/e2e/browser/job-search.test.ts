@@ -1,6 +1,6 @@
 /** Finding jobs on a queue's page, acting on the matches, and following a workflow to its children. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { PermanentError, PicoClient } from "../../../src/client/index.ts";
 import type { QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -68,7 +68,14 @@ describeInBrowser("finding jobs", () => {
       await button(page, "Discard 30 matching").dblclick();
       await page.getByLabel("Type the name of the queue").fill("shops");
       dashboard.expectFailures(/status of 503/);
-      await page.route(`**/${refs[21]}`, (route) => route.fulfill({ status: 503, body: "try later" }), { times: 1 });
+      // The first request gets through ten letters, and the second fails. The route that is added last applies first.
+      await page.route("**/cancels", (route) => route.fulfill({ status: 503, body: "try later" }), { times: 1 });
+      const cancelTen = async (route: Route): Promise<void> => {
+        const { requests } = route.request().postDataJSON();
+        const { responses } = await (await route.fetch({ postData: { requests: requests.slice(0, 10) } })).json();
+        await route.fulfill({ json: { responses: [...responses, ...requests.slice(10).map(() => ({ status: "alone" }))] } });
+      };
+      await page.route("**/cancels", cancelTen, { times: 1 });
       await button(page, "Discard permanently").click();
       await page.getByText("try later").waitFor();
       await page.getByText(/^Discarded \d+ dead letters.* \d+ not done/).waitFor();

@@ -103,7 +103,12 @@ export async function createTeam(picoUrl: string, root: string): Promise<Visit[]
     {
       hash: queuePage("view=settings"),
       shows: "Workers get jobs",
-      actions: [operate("Change limits"), operateAtOnce("Show errors"), operate("Purge"), administer("Delete queue")],
+      actions: [
+        { ...operate("Change limits"), fields: { "Jobs at a time": "5" } },
+        operateAtOnce("Show errors"),
+        operate("Purge"),
+        administer("Delete queue"),
+      ],
     },
     { hash: `#/queues/${encoded("vault")}`, shows: "protected", actions: [administer("Unprotect")] },
     {
