@@ -1,12 +1,12 @@
 /** Finds how far JSON is valid (RFC 8259). It works on bytes and allocates nothing, because it sees all of the input. */
-import { utf8Encoder } from "../bytes.ts";
 import { BACKSLASH, isJsonWhiteSpace, QUOTE, SPACE } from "./ascii.ts";
 import type { JsonGrammar } from "./json-grammar.ts";
 import { isLiteral } from "./json-tokens.ts";
 
 const [PLUS, MINUS, DOT, ZERO, NINE, UPPER_E, LOWER_E] = [0x2b, 0x2d, 0x2e, 0x30, 0x39, 0x45, 0x65];
-const SHORT_ESCAPES = new Set(utf8Encoder.encode('"\\/bfnrt'));
-const UNICODE_ESCAPE = /^u[\da-fA-F]{4}/;
+const LOWER_U = 0x75;
+const SHORT_ESCAPES = /* @__PURE__ */ tableOf('"\\/bfnrt');
+const HEX_DIGITS = /* @__PURE__ */ tableOf("0123456789abcdefABCDEF");
 /** The length of `\u00e9`. */
 const UNICODE_ESCAPE_BYTES = 6;
 
@@ -36,8 +36,8 @@ export function endOfStringContent(bytes: Uint8Array, start: number): number {
     const byte = bytes[at] ?? 0;
     if (byte === QUOTE || byte < SPACE) break;
     if (byte !== BACKSLASH) at += 1;
-    else if (SHORT_ESCAPES.has(bytes[at + 1] ?? 0)) at += 2;
-    else if (UNICODE_ESCAPE.test(String.fromCharCode(...bytes.subarray(at + 1, at + UNICODE_ESCAPE_BYTES)))) at += UNICODE_ESCAPE_BYTES;
+    else if (SHORT_ESCAPES[bytes[at + 1] ?? 0] === 1) at += 2;
+    else if (isUnicodeEscape(bytes, at)) at += UNICODE_ESCAPE_BYTES;
     else break;
   }
   return at;
@@ -49,6 +49,16 @@ function endOfLiteral(bytes: Uint8Array, start: number, words: readonly string[]
   if (end > start) return end;
   for (const word of words) if (hasWord(bytes, start, word)) return start + word.length;
   return start;
+}
+
+function isUnicodeEscape(bytes: Uint8Array, start: number): boolean {
+  for (let at = start + 2; at < start + UNICODE_ESCAPE_BYTES; at++) if (HEX_DIGITS[bytes[at] ?? 0] !== 1) return false;
+  return bytes[start + 1] === LOWER_U;
+}
+
+/** Has 1 for the bytes of these ASCII characters. */
+function tableOf(characters: string): Uint8Array {
+  return Uint8Array.from({ length: 256 }, (_, byte) => Number(characters.includes(String.fromCharCode(byte))));
 }
 
 function endOfNumber(bytes: Uint8Array, start: number): number {
