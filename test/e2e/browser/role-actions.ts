@@ -116,7 +116,7 @@ export async function createTeam(picoUrl: string, root: string): Promise<Visit[]
       shows: "first",
       actions: [
         { ...operate("Settings", { Retention: "30" }), asksAgain: true },
-        operate("Trim"),
+        operate("Trim", { "First offset to keep": "0" }),
         administer("Close"),
         administer("Delete"),
       ],

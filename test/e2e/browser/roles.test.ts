@@ -65,7 +65,11 @@ describeInBrowser("roles", () => {
     const changed = page.waitForResponse((response) => !["GET", "HEAD"].includes(response.request().method()));
     if (isImmediate) await button.click();
     else await submitDialog(page);
-    if (asksAgain) await submitDialog(page);
+    if (asksAgain) {
+      // It opens once the node has counted what the change removes.
+      await page.getByLabel("Type the name").waitFor();
+      await submitDialog(page);
+    }
     const response = await changed;
     expect(`${label}: ${response.status()}`).toMatch(/: 20\d$/);
     await page.getByRole("dialog").first().waitFor({ state: "detached" });
