@@ -104,7 +104,7 @@ export async function createTeam(picoUrl: string, root: string): Promise<Visit[]
       hash: queuePage("view=settings"),
       shows: "Workers get jobs",
       actions: [
-        { ...operate("Change limits"), fields: { "Jobs at a time": "5" } },
+        operate("Change limits", { "Jobs at a time": "5" }),
         operateAtOnce("Show errors"),
         operate("Purge"),
         administer("Delete queue"),
