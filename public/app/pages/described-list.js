@@ -6,6 +6,7 @@ import { element, renderWhenChanged, setText } from "../dom.js";
 import { mapLimited } from "../map-limited.js";
 import { errorMessage, waitingOutLimits } from "../requests.js";
 import { parseOffset } from "../routes.js";
+import { throttled } from "../throttle.js";
 import { listAll } from "./list-all.js";
 import { makeListLoader } from "./list-loader.js";
 import { makeListPager } from "./list-pager.js";
@@ -14,7 +15,6 @@ import { isListOrder, makeSortControls, sortItems } from "./list-sort.js";
 import { makeSortNote } from "./sort-note.js";
 
 const PAGE_ROWS = 100;
-const RENDER_DELAY_MS = 100;
 /** A request may bring its queue or group into a node's memory. So a sort makes more only if the user asks, and then does not refresh. */
 const CHECKS_MAX = 300;
 
@@ -54,11 +54,12 @@ export function makeDescribedList({ noun, columns, list, describe, hrefOf, statu
   const sortable = columns.map((column, at) =>
     at === 0 || column.value === undefined ? column : { ...column, value: (row) => (row.summary === undefined ? null : column.value(row)) },
   );
+  const drawRows = (rows) => renderWhenChanged(body, rows, () => rows.map((row) => tableRow(columns, row)));
   const showRows = () => {
     // The rows of a ranked page are in order before they are described.
     const isRanked = page.coverage !== null && page.rows.some((row) => !isDescribed(row));
     const sorted = isRanked ? page.rows : sortItems(page.rows, sortable, current.sort);
-    renderWhenChanged(body, sorted, () => sorted.map((row) => tableRow(columns, row)));
+    drawRows(sorted);
   };
   const showPage = (shown) => {
     page = shown;
@@ -82,14 +83,7 @@ export function makeDescribedList({ noun, columns, list, describe, hrefOf, statu
       Object.assign(row, { summary, problem });
       onProgress();
     });
-  let timer = null;
-  const showRowsSoon = () => {
-    if (timer !== null) return;
-    timer = setTimeout(() => {
-      timer = null;
-      showRows();
-    }, RENDER_DELAY_MS);
-  };
+  const showRowsSoon = throttled(showRows);
   /** A row that is on the screen keeps its figures until the new ones arrive. */
   const showAndDescribe = async (wanted, request) => {
     const earlier = new Map(page?.rows.map((row) => [JSON.stringify(row.item), row]));
@@ -106,6 +100,17 @@ export function makeDescribedList({ noun, columns, list, describe, hrefOf, statu
     const { items, next } = await list({ ...current, sort: "", limit: PAGE_ROWS }, request);
     return showAndDescribe({ rows: items.map((item) => ({ item })), next, coverage: null }, request);
   };
+  /** A long list shows its best rows so far meanwhile. One that refreshes itself keeps its old rows. */
+  const establish = async (ranking, from, checksMax, request) => {
+    let isDone = false;
+    const showProgress = throttled(() => {
+      if (isDone || snapshot === null || request.aborted) return;
+      note.showProgress(ranking.rows.filter(isDescribed).length);
+      drawRows(ranking.page(from, PAGE_ROWS).rows);
+    });
+    await ranking.establish(from + PAGE_ROWS, checksMax, (rows) => describeRows(rows, request, showProgress));
+    isDone = true;
+  };
   const fetchSorted = async (request) => {
     const from = parseOffset(current.cursor) ?? 0;
     let listed = snapshot;
@@ -116,12 +121,7 @@ export function makeDescribedList({ noun, columns, list, describe, hrefOf, statu
       if (rows.length > CHECKS_MAX) snapshot = listed;
     }
     const { ranking, isCut, readAtMs, checksMax } = listed;
-    let checkedCount = 0;
-    const onProgress = () => {
-      checkedCount += 1;
-      if (snapshot !== null) note.showProgress(checkedCount);
-    };
-    await ranking.establish(from + PAGE_ROWS, checksMax, (rows) => describeRows(rows, request, onProgress));
+    await establish(ranking, from, checksMax, request);
     const { rows, uncheckedCount } = ranking.page(from, PAGE_ROWS);
     const total = ranking.rows.length;
     const coverage = { total, isCut, uncheckedCount, failedCount: ranking.failedCount, readAtMs: snapshot === null ? null : readAtMs };

@@ -67,6 +67,11 @@ export async function findRefOfId(name, id, signal) {
   return (await sendForJson(`${queuePath(name)}/ref${encodeQuery({ id })}`, { signal })).value.ref;
 }
 
+/** Like `findRefOfId`, but returns `{ ref, finishedJobs? }`, with the stream in which the queue keeps its finished jobs. */
+export async function lookUpId(name, id, signal) {
+  return (await sendForJson(`${queuePath(name)}/ref${encodeQuery({ id, finishedJobs: true })}`, { signal })).value;
+}
+
 /** Like `findJob`, but a job that the queue does not know is returned as done, with an `absence` of "in doubt" or "not found". */
 export async function findJobOrAbsence(name, ref, signal) {
   const { value, text, status, headers } = await sendForJson(jobPath(name, ref), { signal, accepted: [404] });

@@ -6,7 +6,8 @@ import { formatNumberOf } from "../../format.js";
 import { mapLimited } from "../../map-limited.js";
 import { listAll } from "../../pages/list-all.js";
 import { errorMessage, waitingOutLimits } from "../../requests.js";
-import { describeQueue, findJobOrAbsence, findRefOfId, listQueues } from "../api.js";
+import { throttled } from "../../throttle.js";
+import { findJobOrAbsence, listQueues, lookUpId } from "../api.js";
 import { loadNameResolver, parseRef, refPrefixOf } from "../refs.js";
 import { FinishedScan } from "../search/finished-scan.js";
 import { equals } from "../search/query.js";
@@ -30,6 +31,7 @@ export class IdSearch {
   error = null;
   #filter;
   #onChange;
+  #onProgress;
   #running = null;
 
   /** `filter` has the `prefix` and the `search` that the queues' names must match. */
@@ -37,6 +39,7 @@ export class IdSearch {
     this.id = id;
     this.#filter = filter;
     this.#onChange = onChange;
+    this.#onProgress = throttled(onChange);
   }
 
   get isRunning() {
@@ -92,7 +95,7 @@ export class IdSearch {
     else this.gaps.push({ queue, reason: result.gap });
     if (result.match !== undefined) this.matches.push({ queue, ...result.match });
     if (result.isForgetful) this.forgetfulCount += 1;
-    this.#onChange();
+    this.#onProgress();
   }
 }
 
@@ -104,10 +107,9 @@ function byLikelihood({ stored: left }, { stored: right }) {
 
 /** Returns `{ match?, gap?, isForgetful? }`. The finished jobs come last, so that a job that ends meanwhile is not missed. */
 async function searchQueue(queue, id, signal) {
-  const ref = await findRefOfId(queue, id, signal);
+  const { ref, finishedJobs: stream = null } = await lookUpId(queue, id, signal);
   const job = ref === null ? null : await findJobOrAbsence(queue, ref, signal);
   if (job !== null && job.state !== "done") return { match: { ref, state: job.state, isInTab: true } };
-  const stream = (await describeQueue(queue, signal))?.finishedJobs ?? null;
   if (job !== null) return { match: { ref, state: "done", outcome: job.outcome, isInTab: stream !== null } };
   return stream === null ? { isForgetful: true } : searchFinished(queue, stream, id, signal);
 }
