@@ -9,8 +9,8 @@ export function makeClusterWarnings(signal, onReport) {
   let dueAtMs = 0;
 
   // It has its own request, because that waits for other nodes, and must not delay the rest of the page.
-  const show = async ({ cluster, link }) => {
-    if (cluster === null || link !== "live" || performance.now() < dueAtMs) return;
+  const show = async ({ cluster, ready, link }) => {
+    if (cluster === null || ready?.ready !== true || link !== "live" || performance.now() < dueAtMs) return;
     dueAtMs = Number.POSITIVE_INFINITY;
     const report = await sendForJson("/admin/warnings", { signal }).then(
       ({ value }) => ({ ...value, problem: null }),
