@@ -20,6 +20,8 @@ test("a value on one line is kept byte for byte, and one on several is compacted
 
 test.each([
   ['{"a":1} {"a":2}', 'line 1 is not valid JSON: unexpected "{" at column 9, after a complete value'],
+  ['{"a":1}\r{"a":2}', "which a carriage return does not end; convert those with tr"],
+  ['{"a":01}', 'unexpected "01" at column 6'],
   ['1\n"é" é', 'line 2 is not valid JSON: unexpected "é" at column 5'],
   ["[1\n2]", 'the value that starts on line 1 is not valid JSON: unexpected "2" at line 2, column 1'],
   ['\n{"a":2', "line 2 is not valid JSON: the input ends before the value does"],
