@@ -15,7 +15,7 @@ export interface CsvDialect {
 }
 
 /** A row with its line ending, which is one character. */
-export interface ParsedRow {
+interface MaskedRow {
   readonly raw: string;
   readonly masked: string;
   readonly maskedCells: readonly string[];
@@ -31,8 +31,15 @@ export function maskText(text: string, dialect: CsvDialect): string {
   return masked.replace(paddedQuotes, "$1$3$2");
 }
 
+/** False if the parser's cells are the values already, as in most files. */
+export function needsUnmasking(text: string, masked: string, dialect: CsvDialect): boolean {
+  if (masked !== text || dialect.isPadded || dialect.escape === "\\") return true;
+  // The parser accepts spaces after a closing quote.
+  return new RegExp(String.raw`"[^\S\n]+(?:\n|${RegExp.escape(dialect.delimiter)})`).test(text);
+}
+
 /** Returns the values of the cells, or null if a quoted cell is malformed. */
-export function unmaskCells({ raw, masked, maskedCells }: ParsedRow, dialect: CsvDialect): string[] | null {
+export function unmaskCells({ raw, masked, maskedCells }: MaskedRow, dialect: CsvDialect): string[] | null {
   const { delimiter } = dialect;
   const cells: string[] = [];
   let start = 0;
