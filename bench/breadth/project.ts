@@ -21,6 +21,7 @@ export class Project implements Disposable {
   readonly directory: string = makeTempDirectory();
   readonly pico: string;
   readonly environment: Readonly<Record<string, string>>;
+  #clientBuild: Promise<string> | undefined;
 
   private constructor(
     private readonly checkout: string,
@@ -43,7 +44,6 @@ export class Project implements Disposable {
 
   static async create(checkout: string): Promise<Project> {
     if (!existsSync(join(checkout, "dist/pico"))) throw new Error(`${checkout} has no dist/pico; run ./compile.sh there`);
-    await Bun.$`node scripts/build-client.mjs`.cwd(checkout);
     const python = await installPythonEnvironment(join(PEERS_DIRECTORY, "breadth"), join(import.meta.dir, "requirements.txt"));
     return new Project(checkout, python, (await import(join(checkout, "src/client/index.ts"))).PicoClient);
   }
@@ -52,8 +52,18 @@ export class Project implements Disposable {
     return join(this.directory, name);
   }
 
-  interpreterOf(runtime: Runtime): string {
-    return { Node: "node", Bun: process.execPath, Python: this.python }[runtime];
+  /** Node and bundlers need the built client. The build takes a while, so only their rows wait for it. */
+  async buildClient(): Promise<void> {
+    this.#clientBuild ??= Bun.$`node scripts/build-client.mjs`.cwd(this.checkout).text();
+    await this.#clientBuild;
+  }
+
+  /** Runs one of `programs/`, whose name is given without its extension. Returns what it has printed. */
+  async runProgram(runtime: Runtime, program: string, words: readonly string[]): Promise<string> {
+    if (runtime === "Node") await this.buildClient();
+    const interpreter = { Node: "node", Bun: process.execPath, Python: this.python }[runtime];
+    await this.run([interpreter, `${program}.${runtime === "Python" ? "py" : "mjs"}`, ...words]);
+    return Bun.file(this.path("stdout")).text();
   }
 
   manualHas(text: string): boolean {

@@ -96,17 +96,15 @@ export class Trial {
   }
 
   /** Measures a whole command, with its start. */
-  measureCommand(command: readonly string[], input?: string): Promise<Cost> {
-    return this.measure(async () => costOfCommand(await this.project.run(command, input)));
-  }
-
   measurePico(words: readonly string[], input?: string): Promise<Cost> {
-    return this.measureCommand([this.project.pico, ...words, "--endpoint", this.node.url()], input);
+    const command = [this.project.pico, ...words, "--endpoint", this.node.url()];
+    return this.measure(async () => costOfCommand(await this.project.run(command, input)));
   }
 
   /** Measures a task of a program, which must report that it has handled all events. */
   async measureTask(runtime: Runtime, program: string, task: string, input: object = {}): Promise<Cost> {
     await this.file();
+    if (runtime === "Node") await this.project.buildClient();
     return this.measure(async () => {
       const { cpuSeconds, ...tally } = await this.runTask(runtime, program, task, input);
       this.check(tally);
@@ -116,9 +114,7 @@ export class Trial {
 
   async runTask(runtime: Runtime, program: string, task: string, input: object = {}): Promise<TaskReport> {
     const shared = { url: this.node.url(), broker: this.node.address("kafka"), name: this.name, file: await this.file() };
-    const file = `${program}.${runtime === "Python" ? "py" : "mjs"}`;
-    await this.project.run([this.project.interpreterOf(runtime), file, task, JSON.stringify({ ...shared, ...input })]);
-    return JSON.parse((await this.project.outputLines()).join("\n"));
+    return JSON.parse(await this.project.runProgram(runtime, program, [task, JSON.stringify({ ...shared, ...input })]));
   }
 
   check(tally: Tally, events = this.events): void {

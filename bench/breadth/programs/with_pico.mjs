@@ -4,7 +4,6 @@ import { batches, count, events, input, runTask } from "./harness.mjs";
 
 const CONCURRENCY = 100;
 const STEPS_PER_WORKFLOW = 5;
-const SLEEP_COUNT = 10;
 
 const client = new PicoClient({ url: input.url });
 const topic = client.topic(`/${input.name}`);
@@ -64,14 +63,15 @@ await runTask({
     return runWorkflows((job, event) => job.step(event.id, () => failOnce(event), { attemptsMax: 2, backoffMs: 0 }));
   },
 
-  async longWorkflow() {
-    await queue.send({});
+  async longWorkflows() {
+    for (let workflow = 0; workflow < input.workflowCount; workflow++) await queue.send(workflow);
     const handle = async (job) => {
+      const workflow = job.json();
       const results = [];
-      for (const event of events) results.push(await job.step(event.id, () => event));
-      for (let sleep = 0; sleep < SLEEP_COUNT; sleep++) await job.sleep(`sleep ${sleep}`, input.sleepMs);
+      for (const event of events.filter((_, at) => at % input.workflowCount === workflow)) results.push(await job.step(event.id, () => event));
+      for (let sleep = 0; sleep < input.sleepCount; sleep++) await job.sleep(`sleep ${sleep}`, 1);
       results.forEach(count);
     };
-    await queue.work(handle, { untilEmpty: true });
+    await queue.work(handle, { concurrency: CONCURRENCY, untilEmpty: true });
   },
 });

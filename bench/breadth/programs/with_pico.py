@@ -5,7 +5,6 @@ from harness import INPUT, count, load_events, run_task
 from picomq_client import Client, Job
 
 CONCURRENCY = 16
-SLEEP_COUNT = 10
 
 events = load_events()
 pico = Client(INPUT["url"])
@@ -28,15 +27,15 @@ def jobs() -> None:
     queue.work(lambda job: count([job.json()]), concurrency=CONCURRENCY, until_empty=True)
 
 
-def long_workflow() -> None:
+def long_workflows() -> None:
     def handle(job: Job) -> None:
-        results = [job.step(event["id"], dict, event) for event in events]
-        for sleep in range(SLEEP_COUNT):
-            job.sleep(f"sleep {sleep}", INPUT["sleepMs"] / 1000)
+        results = [job.step(event["id"], dict, event) for event in events[job.json() :: INPUT["workflowCount"]]]
+        for sleep in range(INPUT["sleepCount"]):
+            job.sleep(f"sleep {sleep}", 0.001)
         count(results)
 
-    queue.send({})
-    queue.work(handle, until_empty=True)
+    queue.send_many(range(INPUT["workflowCount"]))
+    queue.work(handle, concurrency=CONCURRENCY, until_empty=True)
 
 
-run_task(produce, consume, jobs, long_workflow)
+run_task(produce, consume, jobs, long_workflows)

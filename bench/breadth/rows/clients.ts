@@ -14,9 +14,9 @@ const KAFKAJS = { name: "kafkajs", program: "with_kafkajs", module: "kafkajs", e
 const CONFLUENT = { name: "confluent-kafka", program: "with_confluent", module: "confluent_kafka", export: "Producer" } as const;
 const PEERS = { Node: KAFKAJS, Bun: KAFKAJS, Python: CONFLUENT } as const;
 
-/** A job can have 1,000 steps. The workflow ends with ten sleeps, after each of which its steps are replayed. */
-const LONG_WORKFLOW = { unit: "step", size: 900, measure: BOTH } as const;
-const SLEEP = { sleepMs: 1 };
+const LONG_WORKFLOW_COUNT = 4;
+/** A job can have 1,000, including its sleeps. */
+const LONG_WORKFLOW_STEPS = 900;
 
 const STEPS: Work = { name: "Bun: steps", size: 20_000, run: (trial) => measureOnQueue(trial, "Bun", "steps") };
 
@@ -38,13 +38,8 @@ export const CLIENT_ROWS: readonly Row[] = [
     needs: "StepError",
     run: (trial) => measureOnQueue(trial, "Bun", "retriedSteps"),
   },
-  { name: "Node: a long workflow", ...LONG_WORKFLOW, floor: STEPS, run: (trial) => measureOnQueue(trial, "Node", "longWorkflow", SLEEP) },
-  {
-    name: "Python: a long workflow",
-    ...LONG_WORKFLOW,
-    floor: STEPS,
-    run: (trial) => measureOnQueue(trial, "Python", "long_workflow", SLEEP),
-  },
+  replayRow("Node", "longWorkflows"),
+  replayRow("Python", "long_workflows"),
 ];
 
 function importRow(runtime: Runtime): Row {
@@ -80,12 +75,20 @@ function consumeRow(runtime: Runtime, title: string): Row {
   return { name: `${runtime}: ${title}`, unit: "event", size: EVENT_COUNT, measure: BOTH, floor, run: runWith("with_pico") };
 }
 
+/** Each workflow ends with ten sleeps, after each of which all its steps are replayed. */
+function replayRow(runtime: Runtime, task: string): Row {
+  const size = LONG_WORKFLOW_COUNT * LONG_WORKFLOW_STEPS;
+  const runWith = (sleepCount: number) => (trial: Trial) =>
+    measureOnQueue(trial, runtime, task, { workflowCount: LONG_WORKFLOW_COUNT, sleepCount });
+  const floor = { name: "its steps without replays", size, run: runWith(0) };
+  return { name: `${runtime}: ten replays of a workflow`, unit: "step", size, measure: BOTH, floor, run: runWith(10) };
+}
+
 /** The median leaves out the first import, which fills the runtime's caches. */
 async function measureImport({ project }: Trial, runtime: Runtime, module: string, name: string): Promise<Cost> {
   const seconds: number[] = [];
   for (let round = 0; round < IMPORT_ROUNDS; round++) {
-    await project.run([project.interpreterOf(runtime), `import_module.${runtime === "Python" ? "py" : "mjs"}`, module, name]);
-    seconds.push(Number(await project.outputLines()));
+    seconds.push(Number(await project.runProgram(runtime, "import_module", [module, name])));
   }
   return { units: 1, clientSeconds: median(seconds), serverSeconds: 0, requests: 0 };
 }

@@ -16,7 +16,7 @@ export const KCAT_PRODUCE: Work = {
   size: EVENT_COUNT,
   async run(trial) {
     await trial.createStream();
-    const cost = await trial.measureCommand(kcat(trial, "-P"), await trial.file());
+    const cost = await measureKcat(trial, ["-P"], await trial.file());
     await trial.checkStored();
     return cost;
   },
@@ -27,7 +27,8 @@ export const KCAT_CONSUME: Work = {
   size: EVENT_COUNT,
   async run(trial) {
     await trial.fillStream();
-    const cost = await trial.measureCommand([...kcat(trial, "-C"), "-c", String(trial.size)]);
+    // By default, a consumer pauses for a second whenever its buffer is full.
+    const cost = await measureKcat(trial, ["-C", "-c", String(trial.size), "-X", `queued.min.messages=${trial.size}`]);
     await trial.checkOutput();
     return cost;
   },
@@ -69,12 +70,12 @@ export async function measureOnQueue(trial: Trial, runtime: Runtime, task: strin
 }
 
 /** Reads a whole stream over the Pico protocol. */
-export async function measurePages(trial: Trial, query: string): Promise<Cost> {
+export async function measurePages(trial: Trial, query: string, encoding = "identity"): Promise<Cost> {
   await trial.fillStream();
   let byteCount = 0;
   const cost = await trial.measure(async () => {
     for (let seq = 0; seq !== trial.size; ) {
-      const response = await fetchOk(`${trial.streamUrl}?${query}&seq=${seq}`);
+      const response = await fetchOk(`${trial.streamUrl}?${query}&seq=${seq}`, { headers: { "accept-encoding": encoding } });
       byteCount += (await response.bytes()).length;
       seq = Number(response.headers.get("pico-next-seq"));
     }
@@ -89,16 +90,9 @@ export async function fetchOk(url: string, init?: RequestInit): Promise<Response
   return response;
 }
 
-/** By default, a consumer pauses for a second whenever its buffer is full. */
-function kcat(trial: Trial, mode: "-P" | "-C"): string[] {
-  return [
-    "kcat",
-    mode,
-    "-q",
-    "-b",
-    trial.node.address("kafka"),
-    "-t",
-    trial.name,
-    ...(mode === "-C" ? ["-X", "queued.min.messages=1000000"] : []),
-  ];
+function measureKcat(trial: Trial, words: readonly string[], input?: string): Promise<Cost> {
+  return trial.measure(async () => {
+    const { cpuSeconds } = await trial.project.run(["kcat", "-q", "-b", trial.node.address("kafka"), "-t", trial.name, ...words], input);
+    return { clientSeconds: cpuSeconds };
+  });
 }

@@ -1,5 +1,7 @@
 /** What the requests of the HTTP and Kafka listeners cost the node. */
 import assert from "node:assert/strict";
+import { gzipSync } from "node:zlib";
+import { KIB } from "../../../src/lib/units.ts";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { PICO_BINARY_BATCH_TYPE } from "../../../src/wire/header-names.ts";
@@ -16,8 +18,10 @@ import { BINARY_APPENDS, BINARY_READS, EVENT_COUNT, fetchOk, KCAT_CONSUME, KCAT_
 
 const OF_EVENTS = { unit: "event", size: EVENT_COUNT, measure: "server µs" } as const;
 const REQUEST_COUNT = 50_000;
+const PAGE_BYTES = 64 * KIB;
 const LOOKUP_COUNT = 1000;
 const ROOT_TOKEN = formatToken(generateToken("root", systemRandom));
+const UNCOMPRESSED = { headers: { "accept-encoding": "identity" } };
 const SUBJECT = "user-7";
 
 const MINIMAL_APPENDS: Work = {
@@ -32,6 +36,18 @@ const MINIMAL_APPENDS: Work = {
     const cpuSeconds = startCpuMeter(server.pid);
     await appendEach(trial, command.endpoints.durableStreams, trial.events);
     return { units: trial.size, clientSeconds: 0, serverSeconds: cpuSeconds(), requests: trial.size };
+  },
+};
+
+const GZIP: Work = {
+  name: "zlib alone, at the same level",
+  size: EVENT_COUNT,
+  async run(trial) {
+    const text = await Bun.file(await trial.file()).bytes();
+    const before = process.cpuUsage();
+    for (let at = 0; at < text.length; at += PAGE_BYTES) gzipSync(text.subarray(at, at + PAGE_BYTES), { level: 2 });
+    const { user, system } = process.cpuUsage(before);
+    return { units: trial.size, clientSeconds: 0, serverSeconds: (user + system) / 1e6, requests: 0 };
   },
 };
 
@@ -98,6 +114,7 @@ export const HTTP_ROWS: readonly Row[] = [
       ),
   },
   { name: "HTTP: JSON pages", ...OF_EVENTS, floor: BINARY_READS, run: (trial) => measurePages(trial, "format=json") },
+  { name: "HTTP: JSON pages with gzip", ...OF_EVENTS, floor: GZIP, run: (trial) => measurePages(trial, "format=json", "gzip") },
   {
     name: "HTTP: server-sent events",
     ...OF_EVENTS,
@@ -156,7 +173,7 @@ export const HTTP_ROWS: readonly Row[] = [
       const pages: string[] = [];
       const cost = await trial.measure(async () => {
         for (let offset: string | null = "-1"; offset !== null; ) {
-          const response = await fetchOk(`${trial.node.url("ds")}/${trial.name}?offset=${offset}`);
+          const response = await fetchOk(`${trial.node.url("ds")}/${trial.name}?offset=${offset}`, UNCOMPRESSED);
           pages.push(await response.text());
           offset = response.headers.has("stream-up-to-date") ? null : response.headers.get("stream-next-offset");
         }

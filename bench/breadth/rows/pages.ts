@@ -46,6 +46,7 @@ export const PAGE_ROWS: readonly Row[] = [
 /** Bundles and minifies the page's script, and runs the bundle to see that it reads the stream. */
 async function measureScript(trial: Trial, entry: string, listener: "pico" | "ds"): Promise<Cost> {
   const { project, node, name } = trial;
+  await project.buildClient();
   await project.run([process.execPath, "build", entry, "--target=browser", "--minify", `--outfile=${name}.mjs`]);
   await trial.fillStream();
   const location = JSON.stringify({ hash: `#${node.url(listener)}/${name}` });
