@@ -7,7 +7,13 @@ import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
 import { sum } from "../lib/statistics.ts";
 
 /** These put off uploads until the node stops. Otherwise one would count against whichever work runs at that time. */
-const FLAGS = ["--wal-upload-interval-ms=0", "--wal-upload-threshold=100MiB", "--wal-cache-size=256MiB", "--kafka-rebalance-delay-ms=0", "--log-level=warn"];
+const FLAGS = [
+  "--wal-upload-interval-ms=0",
+  "--wal-upload-threshold=100MiB",
+  "--wal-cache-size=256MiB",
+  "--kafka-rebalance-delay-ms=0",
+  "--log-level=warn",
+];
 const START_MS_MAX = 60_000;
 const QUIET_MS = 50;
 /** A node is quiet while it uses less than this share of a core. */

@@ -51,5 +51,7 @@ export function pathOfClaimCheck({ url }: ClaimCheck): string {
 
 /** False only if the body is not a claim check. */
 export function resemblesClaimCheck(body: Uint8Array | null): boolean {
-  return body !== null && CLAIM_CHECK_START.every((byte, at) => body[at] === byte);
+  if (body === null) return false;
+  for (let at = 0; at < CLAIM_CHECK_START.length; at++) if (body[at] !== CLAIM_CHECK_START[at]) return false;
+  return true;
 }

@@ -4,6 +4,7 @@ import type { NewRecord } from "../../src/engine/records/record.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import {
+  decodePicoBinaryPage,
   encodeAsciiRecord,
   encodePicoBinaryAppend,
   encodePicoBinaryHeader,
@@ -45,6 +46,16 @@ describe("binary batches", () => {
     encodePicoBinaryHeader(out, 1);
     encodePicoBinaryRecord(out, { offset: 7, timestampMs: 1760000000123, key: null, headers: [], body: text("hi") });
     expect(out.copy()).toEqual(READ);
+  });
+
+  test("the records of a page share no memory with it", () => {
+    const records = RECORDS.map((record, offset) => ({ ...record, offset, timestampMs: 1760000000123 }));
+    const out = new ByteWriter();
+    encodePicoBinaryHeader(out, records.length);
+    for (const record of records) encodePicoBinaryRecord(out, record);
+    const decoded = decodePicoBinaryPage(out.written());
+    out.buffer.fill(0);
+    expect(decoded).toEqual(records);
   });
 
   test("null and empty are distinct, and header order and duplicates are preserved", () => {

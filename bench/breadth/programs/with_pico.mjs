@@ -68,7 +68,8 @@ await runTask({
     const handle = async (job) => {
       const workflow = job.json();
       const results = [];
-      for (const event of events.filter((_, at) => at % input.workflowCount === workflow)) results.push(await job.step(event.id, () => event));
+      for (const event of events.filter((_, at) => at % input.workflowCount === workflow))
+        results.push(await job.step(event.id, () => event));
       for (let sleep = 0; sleep < input.sleepCount; sleep++) await job.sleep(`sleep ${sleep}`, 1);
       results.forEach(count);
     };

@@ -1,9 +1,9 @@
 /** What the requests of the HTTP and Kafka listeners cost the node. */
 import assert from "node:assert/strict";
 import { gzipSync } from "node:zlib";
-import { KIB } from "../../../src/lib/units.ts";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
+import { KIB } from "../../../src/lib/units.ts";
 import { PICO_BINARY_BATCH_TYPE } from "../../../src/wire/header-names.ts";
 import { TestProvider } from "../../../test/support/oidc-provider.ts";
 import { sendAll } from "../../lib/bulk.ts";

@@ -4,7 +4,7 @@ import { isUtf8 } from "node:buffer";
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import type { DecodedRecord, PicoRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
-import { concatBytes, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { ByteWriter, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { visitElements } from "../../lib/encoding/json-text.ts";
 import type { DataChunk, ReadPage } from "../connection/stream-client.ts";
 import { unsupported } from "../framework/format-error.ts";
@@ -20,15 +20,17 @@ export type RecordFormat =
   /** A null delimiter is a newline wherever the end of a record is known. */
   | { readonly kind: "raw"; readonly delimiter: DelimiterName | null };
 
-const LINE_END = utf8Encoder.encode("\n");
-const DELIMITERS: Readonly<Record<DelimiterName, Uint8Array>> = { newline: LINE_END, nul: Uint8Array.of(0), none: EMPTY_BYTES };
+const DELIMITERS: Readonly<Record<DelimiterName, string>> = { newline: "\n", nul: "\0", none: "" };
+/** Room for the position and the separators of a plain line. */
+const LINE_EXTRA_BYTES = 16;
 
 /** Resolves once the page is written. */
 export async function printPage(self: ProgramProcess, page: ReadPage, format: RecordFormat): Promise<void> {
   const isTerminal = self.isOutputTerminal;
-  const parts = "records" in page ? page.records.flatMap((record) => formatRecord(record, format)) : formatChunk(page, format);
-  const printable = isTerminal ? parts.map((part) => (isUtf8(part) ? part : utf8Encoder.encode(escapeBinary(part)))) : parts;
-  await self.output.write(toOutputLines(concatBytes(printable), isTerminal));
+  const out = new ByteWriter(estimateBytes(page));
+  if ("records" in page) for (const record of page.records) writeRecord(out, record, format, isTerminal);
+  else writeChunk(out, page, format, isTerminal);
+  await self.output.write(toOutputLines(out.written(), isTerminal));
   if (format.kind === "json" || !("records" in page)) return;
   for (const record of page.records) {
     if (record.decoded?.error !== undefined)
@@ -42,16 +44,26 @@ export function shownPart(record: PicoRecord, part: "key" | "body"): Uint8Array 
   return json === undefined ? record[part] : utf8Encoder.encode(json);
 }
 
-function formatRecord(record: PicoRecord, format: RecordFormat): readonly Uint8Array[] {
+/** Enough for the plain and raw formats, so that their buffer does not have to grow. */
+function estimateBytes(page: ReadPage): number {
+  if (!("records" in page)) return page.bytes.length;
+  return page.records.reduce((total, { body }) => total + (body?.length ?? 0) + LINE_EXTRA_BYTES, 0);
+}
+
+function writeRecord(out: ByteWriter, record: PicoRecord, format: RecordFormat, isTerminal: boolean): void {
   switch (format.kind) {
     case "plain":
-      return plainLine(positionOf(record), shownPart(record, "body") ?? EMPTY_BYTES);
+      out.ascii(`${positionOf(record)}\t`);
+      writePlainBody(out, shownPart(record, "body") ?? EMPTY_BYTES);
+      break;
     case "long":
-      return [utf8Encoder.encode(longLine(record))];
+      out.bytes(utf8Encoder.encode(longLine(record)));
+      break;
     case "json":
-      return [utf8Encoder.encode(`${jsonOf(record)}\n`)];
+      out.bytes(utf8Encoder.encode(`${jsonOf(record)}\n`));
+      break;
     case "raw":
-      return [shownPart(record, "body") ?? EMPTY_BYTES, DELIMITERS[format.delimiter ?? "newline"]];
+      writeRaw(out, shownPart(record, "body") ?? EMPTY_BYTES, format.delimiter ?? "newline", isTerminal);
   }
 }
 
@@ -71,16 +83,20 @@ function decodedMembers({ error, key, body }: DecodedRecord): string {
   return members.map(([name, json]) => (json === undefined ? "" : `,"${name}":${json}`)).join("");
 }
 
-function formatChunk({ next, bytes, isJson }: DataChunk, format: RecordFormat): readonly Uint8Array[] {
+function writeChunk(out: ByteWriter, { next, bytes, isJson }: DataChunk, format: RecordFormat, isTerminal: boolean): void {
   if (format.kind === "json") {
     const body = decodeUtf8(bytes);
-    return [utf8Encoder.encode(`${JSON.stringify(body === null ? { next, body_b64: bytes.toBase64() } : { next, body })}\n`)];
+    out.bytes(utf8Encoder.encode(`${JSON.stringify(body === null ? { next, body_b64: bytes.toBase64() } : { next, body })}\n`));
+  } else if (format.kind !== "raw") {
+    out.bytes(utf8Encoder.encode(`${next}\t`));
+    writePlainBody(out, bytes);
+  } else if (isJson) {
+    for (const value of splitJsonArray(bytes)) writeRaw(out, value, format.delimiter ?? "newline", isTerminal);
+  } else if (format.delimiter === null || format.delimiter === "none") {
+    writeRaw(out, bytes, "none", isTerminal);
+  } else {
+    throw unsupported(`--delimiter ${format.delimiter}: Durable Streams shows where records end only in JSON streams; use --protocol pico`);
   }
-  if (format.kind !== "raw") return plainLine(next, bytes);
-  const { delimiter } = format;
-  if (isJson) return splitJsonArray(bytes).flatMap((value) => [value, DELIMITERS[delimiter ?? "newline"]]);
-  if (delimiter === null || delimiter === "none") return [bytes];
-  throw unsupported(`--delimiter ${delimiter}: Durable Streams shows where records end only in JSON streams; use --protocol pico`);
 }
 
 /** Splits a page of a JSON stream. Parsing and printing its values again would round large numbers. */
@@ -89,10 +105,17 @@ function splitJsonArray(bytes: Uint8Array): Uint8Array[] {
   return visitElements(bytes, (start, end) => values.push(bytes.subarray(start, end))) ? values : [bytes];
 }
 
-function plainLine(position: number | string, body: Uint8Array): readonly Uint8Array[] {
-  return isUtf8(body)
-    ? [utf8Encoder.encode(`${position}\t`), body, LINE_END]
-    : [utf8Encoder.encode(`${position}\t<${body.length} bytes>\n`)];
+function writeRaw(out: ByteWriter, bytes: Uint8Array, delimiter: DelimiterName, isTerminal: boolean): void {
+  if (isTerminal && !isUtf8(bytes)) out.ascii(escapeBinary(bytes));
+  else out.bytes(bytes);
+  out.ascii(DELIMITERS[delimiter]);
+}
+
+/** Ends the line. */
+function writePlainBody(out: ByteWriter, body: Uint8Array): void {
+  if (isUtf8(body)) out.bytes(body);
+  else out.ascii(`<${body.length} bytes>`);
+  out.ascii("\n");
 }
 
 /** Always one line of five tab-separated columns, and a sixth if the record has an event time. */

@@ -73,7 +73,7 @@ function readHeaders(reader: ByteReader): PicoHeader[] {
 /** A length of -1 means null. Read as unsigned, any other negative length exceeds the page. */
 function readField(reader: ByteReader): Uint8Array | null {
   const length = reader.u32();
-  return length === 0xffff_ffff ? null : reader.bytes(length).slice();
+  return length === 0xffff_ffff ? null : reader.copy(length);
 }
 
 /** Throws `malformed_answer`. */
