@@ -1,9 +1,7 @@
 /** What the requests of the HTTP and Kafka listeners cost the node. */
 import assert from "node:assert/strict";
-import { gzipSync } from "node:zlib";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
-import { KIB } from "../../../src/lib/units.ts";
 import { PICO_BINARY_BATCH_TYPE } from "../../../src/wire/header-names.ts";
 import { TestProvider } from "../../../test/support/oidc-provider.ts";
 import { sendAll } from "../../lib/bulk.ts";
@@ -18,7 +16,6 @@ import { BINARY_APPENDS, BINARY_READS, EVENT_COUNT, fetchOk, KCAT_CONSUME, KCAT_
 
 const OF_EVENTS = { unit: "event", size: EVENT_COUNT, measure: "server µs" } as const;
 const REQUEST_COUNT = 50_000;
-const PAGE_BYTES = 64 * KIB;
 const LOOKUP_COUNT = 1000;
 const ROOT_TOKEN = formatToken(generateToken("root", systemRandom));
 const UNCOMPRESSED = { headers: { "accept-encoding": "identity" } };
@@ -36,18 +33,6 @@ const MINIMAL_APPENDS: Work = {
     const cpuSeconds = startCpuMeter(server.pid);
     await appendEach(trial, command.endpoints.durableStreams, trial.events);
     return { units: trial.size, clientSeconds: 0, serverSeconds: cpuSeconds(), requests: trial.size };
-  },
-};
-
-const GZIP: Work = {
-  name: "zlib alone, at the same level",
-  size: EVENT_COUNT,
-  async run(trial) {
-    const text = await Bun.file(await trial.file()).bytes();
-    const before = process.cpuUsage();
-    for (let at = 0; at < text.length; at += PAGE_BYTES) gzipSync(text.subarray(at, at + PAGE_BYTES), { level: 2 });
-    const { user, system } = process.cpuUsage(before);
-    return { units: trial.size, clientSeconds: 0, serverSeconds: (user + system) / 1e6, requests: 0 };
   },
 };
 
@@ -114,7 +99,7 @@ export const HTTP_ROWS: readonly Row[] = [
       ),
   },
   { name: "HTTP: JSON pages", ...OF_EVENTS, floor: BINARY_READS, run: (trial) => measurePages(trial, "format=json") },
-  { name: "HTTP: JSON pages with gzip", ...OF_EVENTS, floor: GZIP, run: (trial) => measurePages(trial, "format=json", "gzip") },
+  { name: "HTTP: JSON pages with gzip", ...OF_EVENTS, floor: BINARY_READS, run: (trial) => measurePages(trial, "format=json", "gzip") },
   {
     name: "HTTP: server-sent events",
     ...OF_EVENTS,

@@ -67,7 +67,7 @@ async function measureList(trial: Trial, route: string): Promise<Cost> {
   return await trial.measure(async () => {
     await page.goto(`${trial.node.url("admin")}/${route}`);
     await page.locator("main tbody tr").first().waitFor();
-    await page.waitForFunction("document.querySelector('[data-cell=pending]') === null");
+    await page.locator("[data-cell=pending]").first().waitFor({ state: "detached" });
     return { units: 1, requests };
   });
 }
