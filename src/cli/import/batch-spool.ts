@@ -8,8 +8,13 @@ import type { Batch } from "./batches.ts";
 import { InputFile } from "./input/input-file.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 
-/** The temporary directory may be in memory, or count against the quota of a container. */
 const SPOOL_BYTES_MAX = 512 * MIB;
+/** The temporary directory may be in memory. Filling that gets the process killed, and no write fails first. */
+const MEMORY_SHARE_MAX = 1 / 16;
+
+export function spoolBytesFor(memoryBytes: number = Number.POSITIVE_INFINITY): number {
+  return Math.min(SPOOL_BYTES_MAX, memoryBytes * MEMORY_SHARE_MAX);
+}
 
 /** Where a batch is in the temporary file. */
 export interface Block {

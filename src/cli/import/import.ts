@@ -18,7 +18,7 @@ import { describeError, remedyOf, unsupported } from "../framework/format-error.
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
-import { BatchSpool } from "./batch-spool.ts";
+import { BatchSpool, spoolBytesFor } from "./batch-spool.ts";
 import { EarlierImports } from "./earlier-imports.ts";
 import { inExportOrder } from "./export-order.ts";
 import { PLACEMENTS } from "./exports/key-layout.ts";
@@ -90,7 +90,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   const stopping = new AbortController();
   const { signal } = stopping;
   self.onStopSignal(() => (signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
-  using spool = new BatchSpool();
+  using spool = new BatchSpool(spoolBytesFor(self.readMemoryLimit?.().bytes));
   const scanner = new RecordScanner(options, label, { clock: self.clock, signal, makeRoom: () => spool.release() });
   const beforeRepeat = async (): Promise<void> => {
     if (!self.isErrorsTerminal) return;

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, mock, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
-import { BatchSpool, type Block } from "../../../src/cli/import/batch-spool.ts";
+import { BatchSpool, type Block, spoolBytesFor } from "../../../src/cli/import/batch-spool.ts";
 import { RecordScanner } from "../../../src/cli/import/record-scanner.ts";
 import { findSources } from "../../../src/cli/import/sources.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
@@ -54,6 +54,11 @@ test.each<[string, () => void]>([
 ])("a file that %s while it is checked is not kept", (_, change) => {
   using spool = new BatchSpool();
   expect(keepTwoBatches(spool, change)).toBeNull();
+});
+
+test("a small container keeps little, because its temporary directory may be in memory", () => {
+  const mib = 2 ** 20;
+  expect([spoolBytesFor(400 * mib), spoolBytesFor(65_536 * mib), spoolBytesFor()]).toEqual([25 * mib, 512 * mib, 512 * mib]);
 });
 
 test("a full directory gets its room back, and is no error", () => {

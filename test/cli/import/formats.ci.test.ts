@@ -90,6 +90,11 @@ describe("CSV", () => {
     expect((await importPaths("escaped --columns a,b")).records).toEqual([`null ${JSON.stringify({ a: 'a "q", \\', b: "back\\slash" })}`]);
   });
 
+  test("a backslash that escapes nothing is kept in a part of Spark, also at the start of a cell", async () => {
+    write(sparkName("pattern", 0), String.raw`"\d+, x",b`);
+    expect((await importPaths("pattern --columns a,b")).records).toEqual([`null ${JSON.stringify({ a: "\\d+, x", b: "b" })}`]);
+  });
+
   test("the first rows of Spark's parts are not taken for headers", async () => {
     write(sparkName("headless", 0), "Ada,eu\nBob,us\n");
     write(sparkName("headless", 1), "Cy,eu\nDi,us\n");

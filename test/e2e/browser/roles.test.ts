@@ -147,7 +147,7 @@ describeInBrowser("roles", () => {
       await page.getByText("does not cover the prefix /shared/mail/output/").waitFor();
       await page.getByRole("button", { name: "Signed in as support" }).click();
       expect(await page.getByRole("dialog").locator("dd").allTextContents()).toEqual([
-        ...["support", "View the cluster, view, head, list"],
+        ...["support", "Viewer", "View the cluster, view, head, list"],
         ...["/shared/mail", "never"],
       ]);
     },

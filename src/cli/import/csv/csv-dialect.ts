@@ -52,7 +52,7 @@ export function unmaskCells({ raw, masked, maskedCells }: MaskedRow, dialect: Cs
       end = delimiterAt < 0 ? masked.length - 1 : delimiterAt;
     }
     const written = dialect.isPadded ? raw.slice(start, end).trim() : raw.slice(start, end);
-    const cell = isQuoted ? unquote(written, raw, dialect) : written;
+    const cell = isQuoted ? unquote(written, dialect) : written;
     if (cell === null) return null;
     cells.push(cell);
     start = end + delimiter.length;
@@ -67,11 +67,11 @@ export function quotedLength(cell: string): number {
   return length;
 }
 
-function unquote(written: string, raw: string, dialect: CsvDialect): string | null {
+function unquote(written: string, dialect: CsvDialect): string | null {
   if (!written.endsWith('"')) return null;
   const content = written.slice(1, -1);
   if (dialect.escape === '"') return content.replaceAll('""', '"');
   const cell = content.replace(/\\(.)/gs, "$1");
   // A backslash within the cell that escapes neither a quote nor a backslash shows that the file has another dialect.
-  return raw.includes(cell) || raw.includes(`"${cell.replace(/["\\]/g, "\\$&")}"`) ? cell : null;
+  return cell.replace(/["\\]/g, "\\$&") === content ? cell : null;
 }
