@@ -1,5 +1,6 @@
 /** `openStream` gives a page the handle of `PicoClient.stream`. `package.ci.test.ts` checks the size of its bundle. */
 import { expect, test } from "bun:test";
+import { globalSeams } from "../../src/client/core/environment.ts";
 import { type ClientOptions, openStream, PicoClient, PicoStream } from "../../src/client/index.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
@@ -16,6 +17,29 @@ test("it follows a stream, appends to it, and reports the server's errors", asyn
     if (record.seq === 0) await chat.append("goodbye", { close: true });
   }
   expect(texts).toEqual(["hello", "goodbye"]);
+});
+
+test.each([undefined, "signed"])("appends that wait are combined in their order, with the token %p", async (token) => {
+  await using node = await MemoryNode.start();
+  await new PicoClient({ url: node.pico }).stream("/chat").create();
+  const link = Promise.withResolvers<void>();
+  let requestCount = 0;
+  const slowFetch: typeof globalSeams.fetch = async (...request) => {
+    requestCount += 1;
+    await link.promise;
+    return globalSeams.fetch(...request);
+  };
+  const chat = openStream("/chat", { url: node.pico, ...(token && { token }), seams: { ...globalSeams, fetch: slowFetch } });
+  // More calls than may wait for a request each.
+  const numbers = [...Array(300).keys()];
+  const appends = [];
+  for (const number of numbers) {
+    appends.push(chat.append(String(number)));
+    await new Promise(setImmediate);
+  }
+  link.resolve();
+  expect((await Promise.all(appends)).map(({ start }) => start)).toEqual(numbers);
+  expect(requestCount).toBeLessThan(150);
 });
 
 test("it rejects an unknown option, a missing URL and an invalid name", () => {

@@ -8,7 +8,9 @@
 
 import { PROXIED_HEADER } from "../../wire/header-names.ts";
 import type { Failed, Stored } from "../../wire/many-streams.ts";
+import { describeValue, invalidInput } from "../core/arguments/input.ts";
 import { afterMicrotasks } from "../core/async/after-microtasks.ts";
+import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import type { StreamError } from "../core/errors/stream-error.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { type Append, canShare, ordinaryRequestOf } from "./append.ts";
@@ -17,6 +19,12 @@ import { StreamPlaces } from "./stream-places.ts";
 
 /** Nodes that are replaced get new addresses. */
 const NODES_MAX = 256;
+
+/** Applies the option `shareAppends`. Returns null if each append must make a request of its own. */
+export function sharedAppendsOf(transport: Transport, shareAppends = true): SharedAppends | null {
+  if (typeof shareAppends !== "boolean") throw invalidInput(`shareAppends is ${describeValue(shareAppends)}; pass true or false`);
+  return shareAppends && !HAS_ISOLATED_REQUESTS ? new SharedAppends(transport) : null;
+}
 
 export class SharedAppends {
   readonly #transport: Transport;
