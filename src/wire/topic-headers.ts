@@ -21,6 +21,8 @@ export interface SegmentSelector {
 
 /** With `true`, each part in the response to an append lists which of the records it has. */
 export const INDEXES_PARAMETER = "indexes";
+/** With `true`, the append's `expectedPartitions` is a guess, which the node replaces. */
+export const GUESSED_PARAMETER = "partitionsGuessed";
 
 const NUMBER = /^(?:0|[1-9]\d{0,14})$/;
 const SEGMENT_RANGE = /^([1-9]\d{0,8})(?:\.\.([1-9]\d{0,8}))?$/;

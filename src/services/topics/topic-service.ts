@@ -66,6 +66,8 @@ export interface TopicAppendRequest {
    * this number. Ignored with `partitionCount`, and by an elastic topic.
    */
   readonly expectedPartitions?: number | undefined;
+  /** The client does not know the number of partitions, so the node works out `expectedPartitions` for it. @default false */
+  readonly isCountGuessed?: boolean | undefined;
   /** The time since an earlier attempt began, which may still be on its way. If the topic had `expectedPartitions` then, they are used. */
   readonly retryAgeMs?: number | undefined;
   /** Asks for the `indexes` of each part. @default false */

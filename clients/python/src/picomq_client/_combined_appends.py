@@ -1,6 +1,7 @@
 """Combines the waiting appends of one stream or topic into one batch. Each partition stores its records whole or not at all.
 
 The batch has one stamp, so its records never change between attempts. It is sent by a thread of its own, for as long as a caller waits.
+A call ends as soon as its own records are stored, so a partition that fails affects only the calls that have records for it.
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from ._concurrency.threads import start_in_thread
 from ._errors import PicoError
 from ._http.retries import RetryRule
 from ._new_records import BATCH_RECORDS_MAX
-from ._stored_parts import StoredPart, positions_of
+from ._stored_parts import NoteStored, StoredPart, positions_of
 
 COMBINED_BYTES_MAX = 256 * 1024
 #: Any other lasting rejection of a batch may be due to its size, or to one of its appends.
 WHOLE_STREAM_CODES = ("closed", "not_found", "transport")
 
 #: Stores records under one stamp.
-SendBatch = Callable[[Sequence[bytes], RetryRule], Sequence[StoredPart]]
+SendBatch = Callable[[Sequence[bytes], RetryRule, NoteStored], Sequence[StoredPart]]
 
 
 @dataclass(eq=False)
@@ -70,6 +71,10 @@ class CombinedBatch:
         self._parts = parts
         self._needed_parts = set(parts)
         self._scope = Scope()
+        self._records = [record for part in parts for record in part.records]
+        #: What the attempts so far have reported. Only the first that stores a record has its position.
+        self._stored: list[StoredPart] = []
+        self._stored_indexes: set[int] = set()
 
     def start(self, send: SendBatch) -> None:
         context = contextvars.copy_context()
@@ -86,10 +91,9 @@ class CombinedBatch:
             self._scope.cancel()
 
     def _run(self, send: SendBatch) -> None:
-        records = [record for part in self._parts for record in part.records]
         try:
             with entered(self._scope):
-                positions = positions_of(send(records, self._should_retry), len(records))
+                stored = send(self._records, self._should_retry, self._note_stored)
         except PicoError as error:
             if error.outcome_unknown or error.is_temporary or error.code in WHOLE_STREAM_CODES:
                 for part in self._open_parts():
@@ -98,13 +102,26 @@ class CombinedBatch:
             for part in self._open_parts():
                 part.error = error
         else:
-            index = 0
-            for part in self._parts:
-                position = positions[index]
+            self._note_stored(stored)
+            # A response need not list the records.
+            for part in self._open_parts():
+                part.is_stored = True
+        self._end()
+
+    def _note_stored(self, stored: Sequence[StoredPart]) -> None:
+        """Ends the calls whose records are all stored."""
+        self._stored += [part for part in stored if not self._stored_indexes.issuperset(part.indexes)]
+        self._stored_indexes.update(*(part.indexes for part in stored))
+        positions = positions_of(self._stored, len(self._records))
+        start = 0
+        for part in self._parts:
+            end = start + len(part.records)
+            if not part.ended.is_set() and self._stored_indexes.issuperset(range(start, end)):
+                position = positions[start]
                 part.is_stored = True
                 part.first_seq = None if position is None else position.seq
-                index += len(part.records)
-        self._end()
+                part.ended.set()
+            start = end
 
     def _should_retry(self, error: PicoError, _elapsed: float, next_pause: float) -> bool:
         """Each call fails at its own deadline. If the batch goes on for the others, it may yet store that call's records."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from ._errors import PicoError
@@ -20,6 +20,10 @@ class StoredPart:
     #: None if the response does not say, as after a retry.
     first_seq: int | None
     timestamp_ms: int | None
+
+
+#: Gets the parts that an attempt has stored although it failed.
+NoteStored = Callable[[Sequence[StoredPart]], None]
 
 
 @dataclass(frozen=True)
@@ -50,11 +54,11 @@ def read_stored_parts(response: Response, record_count: int) -> list[StoredPart]
     return [_read_part(only_part)]
 
 
-def read_unfenced_parts(error: PicoError) -> list[StoredPart]:
-    """Returns the parts that are stored although other segments have fenced the request. It has stored no other records."""
+def read_parts_of_error(error: PicoError) -> list[StoredPart]:
+    """Returns the parts that are stored although other segments have failed. After `fenced`, the request has stored no other records."""
     # The error has a list for each field, with one element for each part.
     fields = error.response_document.get("parts", {})
-    if error.code != "fenced" or "indexes" not in fields:
+    if not isinstance(fields, dict) or "indexes" not in fields:
         return []
     return [_read_part(dict(zip(fields, values, strict=True))) for values in zip(*fields.values(), strict=True)]
 

@@ -4,8 +4,8 @@ While a stream moves, the nodes hold its requests without a sign, and then serve
 leaves after the earlier ones have ended.
 
 - An awaitable call waits for those in flight, and so does a close.
-- The calls of one iteration of an event loop are a *burst*, and share requests. If a burst finds the handle idle, and its first call can
-  share no request, all its calls are sent at once.
+- The calls of one iteration of an event loop are a *burst*, and are sent batch by batch, however many they are. If a burst finds the
+  handle idle, and its calls can share no request, they are sent at once.
 - Blocking calls of different threads have no order, and wait only behind a backlog or after a rejection.
 - The oldest waiting call is next. It takes along the awaitable calls behind it that can be combined with it into one batch.
 - Calls that cannot be combined cost a round trip each. If they are too many for that, they are sent together, and have no order.
@@ -32,13 +32,14 @@ from ._errors import PicoError
 from ._http.retries import RetryRule, retrying_for
 from ._http.transport import Transport
 from ._new_records import BATCH_RECORDS_MAX
-from ._stored_parts import StoredPart, first_seq_of
+from ._stored_parts import NoteStored, StoredPart, first_seq_of
 
 T = TypeVar("T")
+Store = Callable[[Sequence[bytes], Repeat, NoteStored | None], list[StoredPart]]
 
 #: A node holds a request for up to 10 s. One that is silent for longer is probably frozen, and the next call may reach another.
 SILENCE_SECONDS_MAX = 15.0
-#: A backlog that needs more round trips is sent at once. An append every 50 ms stays below this through a node's hold.
+#: A backlog with more calls that cannot be combined is sent at once. An append every 50 ms stays below this through a node's hold.
 BACKLOG_TURNS_MAX = 256
 #: The same, for calls that began together.
 BURST_TURNS_MAX = 16
@@ -138,14 +139,14 @@ class WaitingAppends:
         """Gives up the place of the enclosing `call` before its block ends."""
         self._leave(_current_call.get())
 
-    def append(self, records: Sequence[bytes], store: Callable[[Sequence[bytes], Repeat], list[StoredPart]]) -> int | None:
+    def append(self, records: Sequence[bytes], store: Store) -> int | None:
         """Stores all records of the enclosing `call` in its turn, alone or with others, and returns the first one's sequence number."""
         call = _current_call.get()
         if not call.may_combine:
-            return first_seq_of(store(records, self.repeat))
+            return first_seq_of(store(records, self.repeat, None))
 
-        def send_batch(combined: Sequence[bytes], rule: RetryRule) -> list[StoredPart]:
-            return store(combined, lambda attempt: self._transport.repeat(lambda: self._attempt(attempt), rule))
+        def send_batch(combined: Sequence[bytes], rule: RetryRule, note_stored: NoteStored) -> list[StoredPart]:
+            return store(combined, lambda attempt: self._transport.repeat(lambda: self._attempt(attempt), rule), note_stored)
 
         part = Part(records, time.monotonic() + self._transport.retry_for)
         call.part = part
@@ -158,7 +159,7 @@ class WaitingAppends:
             if part.wait():
                 return part.first_seq
             self._requeue(call)
-        return first_seq_of(store(records, lambda attempt: self._repeat_until(part.deadline, attempt)))
+        return first_seq_of(store(records, lambda attempt: self._repeat_until(part.deadline, attempt), None))
 
     def repeat(self, attempt: Callable[[], T]) -> T:
         """Like `Transport.repeat`, with each attempt in its turn. It must run within `call`."""
@@ -218,8 +219,12 @@ class WaitingAppends:
         with self._lock:
             if call is not self._first_call or call.burst is None or call.batch is not None or self._mode == "strict":
                 return
+            others = self._waiting_in(call.burst)
+            # Only a call with a `part` has waited for the others to be encoded.
+            if call.part is not None and self._is_mostly_combinable(others):
+                return
             self._overlapping_burst = call.burst
-            for other in self._waiting_in(call.burst):
+            for other in others:
                 self._activate(other)
 
     def _waiting_in(self, burst: _Burst) -> list[_Call]:
@@ -245,6 +250,20 @@ class WaitingAppends:
     def _count_in_request(self, calls: Sequence[_Call]) -> int:
         """Returns how many of the first calls one request can take."""
         return max(1, count_fitting(call.part for call in itertools.takewhile(lambda call: call.may_combine, calls)))
+
+    def _count_sent_alone(self, calls: Sequence[_Call]) -> int:
+        """Returns how many of the calls would need a request of their own."""
+        alone_count = 0
+        start = 0
+        while start < len(calls):
+            count = self._count_in_request(calls[start : start + BATCH_RECORDS_MAX])
+            if count == 1:
+                alone_count += 1
+            start += count
+        return alone_count
+
+    def _is_mostly_combinable(self, calls: Sequence[_Call]) -> bool:
+        return self._count_sent_alone(calls) <= len(calls) / 2
 
     def _join_burst(self, loop: asyncio.AbstractEventLoop) -> _Burst:
         burst = self._burst or _Burst()
@@ -337,16 +356,18 @@ class WaitingAppends:
             return backlog[:1]
         appends = list(itertools.takewhile(lambda call: not call.is_close, backlog))
         count = self._count_in_request(appends)
-        left_count = len(appends) - count
-        # The calls of one burst are equally old, so their waits grow however quickly they are stored.
-        if left_count <= 0 or (count > 1 and appends[0].burst is appends[-1].burst):
+        if len(appends) <= count:
             self._last_check = None
-        elif not self._check_progress(appends[0]) or left_count > count * BACKLOG_TURNS_MAX:
+            return backlog[:1]
+        burst = [call for call in appends if call.burst is not None and call.burst is appends[0].burst]
+        # The calls of one burst are equally old, so their waits grow however quickly they are stored.
+        if len(burst) > count and self._is_mostly_combinable(burst):
+            return backlog[:1]
+        if not self._check_progress(appends[0]) or self._count_sent_alone(appends[count:]) > BACKLOG_TURNS_MAX:
             self._mode = "overlapping"
             self._overlap_until = time.monotonic() + OVERLAP_SECONDS
             return appends
-        burst = [call for call in appends if call.burst is not None and call.burst is appends[0].burst]
-        return burst if len(burst) > count * BURST_TURNS_MAX else backlog[:1]
+        return burst if len(burst) > max(count, BURST_TURNS_MAX) else backlog[:1]
 
     def _check_progress(self, oldest: _Call) -> bool:
         """Counts a turn, and returns False if the handle is not catching up.

@@ -3,10 +3,11 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
 import { addressChildren, isChild } from "../../../services/queues/definitions/addressee.ts";
 import type { TopicAppendRequest } from "../../../services/topics/topic-service.ts";
+import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { U64_MAX } from "../../../wire/integers.ts";
 import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } from "../../../wire/jobs.ts";
-import { parsePartitionCount } from "../../../wire/topic-headers.ts";
+import { GUESSED_PARAMETER, parsePartitionCount } from "../../../wire/topic-headers.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
 import { readProducer, readU64 } from "../server/header-values.ts";
 import type { PicoContext } from "./context.ts";
@@ -43,12 +44,13 @@ export function readStamp({ headers, rawQuery }: Exchange): ProducerStamp | null
   return isSender ? { producerId, producerEpoch, seq, isSender } : stamp;
 }
 
-export function readExpectation(exchange: Exchange): Pick<TopicAppendRequest, "expectedPartitions" | "retryAgeMs"> {
+export function readExpectation(exchange: Exchange): Pick<TopicAppendRequest, "expectedPartitions" | "isCountGuessed" | "retryAgeMs"> {
   const query = queryOf(exchange);
   const count = query.get(EXPECTED_PARTITIONS_PARAMETER);
   const ageMs = readU64("parameter", RETRY_AGE_PARAMETER, query.get(RETRY_AGE_PARAMETER));
   return {
     expectedPartitions: count === undefined ? undefined : parsePartitionCount("parameter", EXPECTED_PARTITIONS_PARAMETER, count),
+    isCountGuessed: isFlagSet(query.get(GUESSED_PARAMETER)),
     retryAgeMs: ageMs === null ? undefined : Number(ageMs),
   };
 }

@@ -2,7 +2,7 @@
 
 import { PicoError } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
-import { PartlyFencedError } from "../../../services/topics/partly-fenced.ts";
+import { PartlyStoredError } from "../../../services/topics/partly-stored.ts";
 import { type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
@@ -44,7 +44,7 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
   const nextSeq = rejection.details.tail;
   const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
   const { position, erasureId } = rejection.details;
-  const parts = error instanceof PartlyFencedError ? describePartsByField(error.parts, error.topic) : undefined;
+  const parts = error instanceof PartlyStoredError ? describePartsByField(error.parts, error.topic) : undefined;
   const details = { ...(hasNextSeq ? { next_seq: nextSeq } : {}), position, parts, erasure_id: erasureId };
   const body = { error: rejection.code, message: rejection.message, ...details };
   return picoResponse(exchange, rejection.status, JSON.stringify(body), head);

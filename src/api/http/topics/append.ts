@@ -12,7 +12,7 @@ import { checkWriteConditions } from "./lifecycle.ts";
 export interface TopicWrite
   extends Pick<
     TopicAppendRequest,
-    "records" | "producer" | "mimeType" | "isGapless" | "payloads" | "expectedPartitions" | "retryAgeMs" | "listsIndexes"
+    "records" | "producer" | "mimeType" | "isGapless" | "payloads" | "expectedPartitions" | "isCountGuessed" | "retryAgeMs" | "listsIndexes"
   > {
   /** Closes the topic after the records, of which there may then be none. */
   readonly close: boolean;
@@ -32,7 +32,8 @@ export async function writeToTopic(
   write: TopicWrite,
 ): Promise<WrittenParts | Response> {
   const { context, names, listener, routing } = protocol;
-  const { records, producer, mimeType, close, payloads, expectedPartitions, retryAgeMs, listsIndexes, isGapless = false } = write;
+  const { records, producer, mimeType, close, payloads, listsIndexes, isGapless = false } = write;
+  const { expectedPartitions, isCountGuessed, retryAgeMs } = write;
   const { name } = before;
   checkWriteConditions(exchange.headers);
   const partitionCount = readPartitionCount(exchange.headers, names);
@@ -48,6 +49,7 @@ export async function writeToTopic(
           isGapless,
           partitionCount,
           expectedPartitions,
+          isCountGuessed,
           retryAgeMs,
           listsIndexes,
           mimeType,

@@ -25,7 +25,7 @@ import { Reroutes } from "../../ownership/reroutes.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
 import { checkKeys } from "../../streams/sessions/key-rule.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
-import { PartlyFencedError } from "../partly-fenced.ts";
+import { PartlyFencedError, PartlyStoredError } from "../partly-stored.ts";
 import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 import type { AppendPart } from "../segments/messages.ts";
 import type { StoredPart, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
@@ -62,6 +62,8 @@ const UNCERTAIN_CODES: ReadonlySet<string> = new Set(["durability", "unknown_out
 const DRAIN_MS_MAX = 5000;
 /** For this long after a topic has grown, another node may not know of it yet, and route over the old number of partitions. */
 const GROWTH_LAG_MS = 5000;
+/** How long an attempt may take to reach a node, if its client does not know the number of partitions. */
+const ATTEMPT_DELAY_MS_MAX = 5 * 60_000;
 
 export class TopicAppender {
   readonly #targets = new WeakMap<TopicEntry, Targets>();
@@ -103,7 +105,7 @@ export class TopicAppender {
     if (missingKey !== null) throw missingKey;
     if (request.partitionCount !== null && !canRouteOver(topic, request.partitionCount))
       topic = await this.#checkCount(name, request.partitionCount);
-    const expected = request.partitionCount === null && topic.scaling === null ? request.expectedPartitions : undefined;
+    const expected = request.partitionCount === null && topic.scaling === null ? this.#expectedCount(request, topic) : undefined;
     if (expected !== undefined && expected !== topic.active.length) topic = await this.#checkExpected(request, topic, expected, hashes);
     const partitionCount = topic.scaling !== null ? null : isGapless ? 1 : (request.partitionCount ?? expected ?? topic.active.length);
     const producer =
@@ -153,7 +155,11 @@ export class TopicAppender {
       }
       const isOnlyFenced = errors.length > 0 && errors.every(({ code }) => code === "fenced");
       if (isOnlyFenced && isAnyStored) throw new PartlyFencedError(errors, topic, stored);
-      if (errors.length > 0) throw failureOf(name, errors, isAnyStored);
+      if (errors.length > 0) {
+        const failure = failureOf(name, errors, isAnyStored);
+        // With `fenced`, a list of parts would say that no other record is stored.
+        throw isAnyStored && failure.code !== "fenced" ? new PartlyStoredError(failure, topic, stored) : failure;
+      }
       assignments = this.assign(topic, partitionCount, hashes, returned, producer !== null);
     }
   }
@@ -176,6 +182,18 @@ export class TopicAppender {
       hashes[at] = key === null ? keyless() : hashKey(key);
     }
     return hashes;
+  }
+
+  /**
+   * A guess is replaced by the number that the topic had a while before the first attempt, on which all attempts agree. The first one
+   * looks twice as far back. So it is stored without a check only if the number was the same at any time to which a retry may look back.
+   */
+  #expectedCount({ expectedPartitions, isCountGuessed = false, retryAgeMs }: TopicAppendRequest, topic: TopicEntry): number | undefined {
+    if (!isCountGuessed) return expectedPartitions;
+    const agoMs = (retryAgeMs ?? ATTEMPT_DELAY_MS_MAX) + ATTEMPT_DELAY_MS_MAX;
+    let count = topic.active.length;
+    while (count > 1 && this.#hasOutgrown(topic, count - 1, agoMs)) count -= 1;
+    return count;
   }
 
   /** The client may know of a growth that is not in the view yet. */

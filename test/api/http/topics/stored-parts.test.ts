@@ -8,7 +8,7 @@ import { OFFSET_MAX, PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../../src/
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { KIB } from "../../../../src/lib/units.ts";
 import type { TopicEntry } from "../../../../src/metadata/state/topic-entries.ts";
-import { PartlyFencedError } from "../../../../src/services/topics/partly-fenced.ts";
+import { PartlyFencedError } from "../../../../src/services/topics/partly-stored.ts";
 import type { StoredPart } from "../../../../src/services/topics/topic-service.ts";
 import { expectError } from "../../../client/client-suite.ts";
 

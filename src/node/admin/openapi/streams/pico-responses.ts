@@ -29,7 +29,7 @@ const PicoError = t.Object(
         {},
         {
           additionalProperties: true,
-          description: "If only some segments of a topic fence a producer: the stored parts, as one array for each of their fields",
+          description: "If only some segments of a topic have stored an append: those parts, as one array for each of their fields",
         },
       ),
     ),

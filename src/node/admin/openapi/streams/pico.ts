@@ -19,7 +19,7 @@ import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../domain/limits.ts
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
 import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } from "../../../../wire/jobs.ts";
 import { PicoRecord } from "../../../../wire/schemas/records.ts";
-import { INDEXES_PARAMETER } from "../../../../wire/topic-headers.ts";
+import { GUESSED_PARAMETER, INDEXES_PARAMETER } from "../../../../wire/topic-headers.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
 import { PicoBatch, PicoList } from "./pico-bodies.ts";
 import {
@@ -191,6 +191,13 @@ const EXPECTED_PARTITIONS: ParameterSpec = {
   schema: t.Integer({ minimum: 1 }),
 };
 
+const GUESSED: ParameterSpec = {
+  name: GUESSED_PARAMETER,
+  in: "query",
+  description: "Replaces `expectedPartitions` by the number that the topic had some minutes before the first attempt.",
+  schema: t.Boolean(),
+};
+
 const RETRY_AGE: ParameterSpec = {
   name: RETRY_AGE_PARAMETER,
   in: "query",
@@ -226,6 +233,7 @@ function appendSpec(): StreamOperation["spec"] {
       QUEUE,
       ...TOPIC.appendParameters,
       EXPECTED_PARTITIONS,
+      GUESSED,
       RETRY_AGE,
       INDEXES,
     ],
