@@ -125,6 +125,8 @@ export class DeadLetterMover extends BatchAppender<MoveBatch> {
         // only if the batch is unfinished, or some of its own dead letters are left.
         if (this.hasUnfinishedBatch || this.#hasLettersLeft(move)) throw error;
       }
+      // A finished move holds no later one back, and a list with many keys must not keep a record for each.
+      if (sequence !== undefined && this.#latestInSequence.get(sequence) === move) this.#latestInSequence.delete(sequence);
     } finally {
       this.#waiting.delete(move);
       // The chain would otherwise keep all records of the sequence in memory.

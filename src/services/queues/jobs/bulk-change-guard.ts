@@ -11,6 +11,7 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import type { JobOrigin, ListedState } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../core/context.ts";
+import { LookupSlice, type RecordHolder, SLICE_JOBS_MAX } from "../core/lookup-slice.ts";
 import type { DeadLetterActions } from "../dead-letters/redrive-and-purge.ts";
 import type { Position } from "../state/entries/entry.ts";
 import { ignoreMissingJob, type Jobs } from "./jobs.ts";
@@ -63,20 +64,25 @@ export class BulkChangeGuard {
 
   /** Leaves out the jobs that have ended or are unknown. */
   async #find(origins: readonly JobOrigin[]): Promise<Withheld[]> {
-    const { records, clock } = this.context;
+    const { clock } = this.context;
+    const lookups = new LookupSlice();
     const found: Withheld[] = [];
-    for (let at = 0; at < origins.length; ) {
+    for (let at = 0; at < origins.length; at += SLICE_JOBS_MAX) {
       // A lookup that finds its record in the cache never waits for I/O. So yield to the event loop, or a long list would block other
       // requests.
       await new Promise<void>((resolve) => clock.soon(resolve));
-      const slice = origins.slice(at, at + records.concurrentLookupsMax);
-      const jobs = await mapConcurrently(slice, slice.length, (origin) => this.deps.jobs.findJobOrCopy(origin).catch(ignoreMissingJob));
-      for (const { streamId, offset, job } of jobs.filter((each) => each !== null)) {
-        found.push({ streamId, offset, state: job.state, deadAtMs: job.deadAtMs });
-      }
-      at += slice.length;
+      const slice = origins.slice(at, at + SLICE_JOBS_MAX);
+      const jobs = await mapConcurrently(slice, slice.length, (origin) => lookups.run((holder) => this.#findOne(origin, holder)));
+      found.push(...jobs.filter((each) => each !== null));
     }
     return found;
+  }
+
+  async #findOne(origin: JobOrigin, holder: RecordHolder): Promise<Withheld | null> {
+    const found = await this.deps.jobs.findJobOrCopy(origin, holder).catch(ignoreMissingJob);
+    if (found === null) return null;
+    const { streamId, offset, job } = found;
+    return { streamId, offset, state: job.state, deadAtMs: job.deadAtMs };
   }
 
   async #withholdInDeadLetterQueue(requestId: string, found: readonly Withheld[]): Promise<void> {

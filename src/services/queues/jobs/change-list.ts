@@ -6,18 +6,18 @@
  */
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
+import { LookupSlice, type RecordHolder } from "../core/lookup-slice.ts";
 import { MissedTurn, Turn } from "../core/turn.ts";
 import type { JobChange, ListedChange, ListedOutcome } from "../definitions/queue-service.ts";
 
-/** After this time, no further slice begins, and no change that has had to wait for its turn. */
+/** After this time, no further slice begins, and no change that has had to wait for its turn or for memory. */
 const LIST_MS = 2000;
 
 interface ChangeListDeps<Change> {
   readonly clock: Pick<Clock, "monotonicMs" | "soon">;
-  /** Returns the number of changes in the next slice. */
-  readonly sliceSize: () => number;
+  readonly sliceSize: number;
   /** Changes one job. It may look the job up at once, but must wait for its turn before it changes anything. */
-  readonly apply: (change: Change, turn: Turn) => Promise<JobChange>;
+  readonly apply: (change: Change, turn: Turn, holder: RecordHolder) => Promise<JobChange>;
 }
 
 export async function runChangeList<Change extends ListedChange>(
@@ -28,8 +28,11 @@ export async function runChangeList<Change extends ListedChange>(
   const isTooLate = (): boolean => clock.monotonicMs() >= deadlineMs;
   const latestTurns = new Map<string, Turn>();
   const startedRefs = new Set<string>();
+  const lookups = new LookupSlice(() => {
+    if (isTooLate()) throw new MissedTurn();
+  });
 
-  const run = async (change: Change): Promise<ListedOutcome> => {
+  const run = async (change: Change, holder: RecordHolder): Promise<ListedOutcome> => {
     // Without a key, only a job that is listed twice waits.
     const key = change.key ?? change.ref;
     const turn = new Turn(latestTurns.get(key), isTooLate);
@@ -37,7 +40,7 @@ export async function runChangeList<Change extends ListedChange>(
     try {
       if (startedRefs.has(change.ref)) await turn.waitUntilApplied();
       startedRefs.add(change.ref);
-      const outcome = await apply(change, turn);
+      const outcome = await apply(change, turn, holder);
       turn.end({ hasFailed: false });
       return outcome;
     } catch (error) {
@@ -50,8 +53,8 @@ export async function runChangeList<Change extends ListedChange>(
 
   const outcomes: ListedOutcome[] = [];
   while (outcomes.length < changes.length && !isTooLate()) {
-    const slice = changes.slice(outcomes.length, outcomes.length + sliceSize());
-    for (const result of await Promise.allSettled(slice.map(run))) {
+    const slice = changes.slice(outcomes.length, outcomes.length + sliceSize);
+    for (const result of await Promise.allSettled(slice.map((change) => lookups.run((holder) => run(change, holder))))) {
       if (result.status === "rejected") throw result.reason;
       outcomes.push(result.value);
     }

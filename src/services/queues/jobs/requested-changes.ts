@@ -5,6 +5,7 @@ import { type JobOrigin, type JobState, refPrefixOf } from "../../../wire/jobs.t
 import type { Effects } from "../../coordination/tracked-change.ts";
 import type { QueueRequests } from "../core/calls.ts";
 import type { Core } from "../core/delivery/wiring.ts";
+import { SLICE_JOBS_MAX } from "../core/lookup-slice.ts";
 import { requireOwnRef } from "../definitions/own-ref.ts";
 import type { ChangeKind, Job, JobChange, ListedChange, ListedOutcome } from "../definitions/queue-service.ts";
 import { wantsOutput } from "../definitions/record-headers.ts";
@@ -38,11 +39,11 @@ export function changeJobs(queue: ChangingQueue, changes: readonly ListedChange[
     let hasAnyOutput = false;
     const outcomes = await runChangeList(changes, {
       clock: context.clock,
-      sliceSize: () => context.records.concurrentLookupsMax,
-      async apply(change, turn) {
+      sliceSize: SLICE_JOBS_MAX,
+      async apply(change, turn, holder) {
         const ofJob = new JobEffects(effects);
         try {
-          const job = await apply(queue, requireOwnRef(change.ref, prefix), change, { effects: ofJob, turn });
+          const job = await apply(queue, requireOwnRef(change.ref, prefix), change, { effects: ofJob, turn, holder });
           hasAnyOutput ||= hasOutput(job);
           return describeChange(job, change);
         } catch (error) {
