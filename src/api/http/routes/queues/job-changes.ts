@@ -18,7 +18,7 @@ import { FAMILY, jobsOf, REF, WITH_BODY } from "./queues.ts";
 
 const AUDITED_REFS_MAX = 3;
 const LIST_SIZE = { minItems: 1, maxItems: JOB_CHANGES_MAX };
-const LIST_DESCRIPTION = "The jobs. Each counts against the token's `requestsPerSec`.";
+const LIST_DESCRIPTION = "The jobs. Each whose change begins counts against the token's `requestsPerSec`.";
 
 const Retry = t.Object(
   {
@@ -156,7 +156,7 @@ async function changeAll(
     });
   const outcomes = await call.audit(
     admitted.map(actOf),
-    () => jobsOf(call).changeMany(admitted),
+    () => changeAndRefund(call, admitted),
     (all) => actsOf(completedOf(all)),
   );
 
@@ -179,6 +179,22 @@ async function changeAll(
   const error = errors.find(mayHaveTakenEffect) ?? errors[0];
   if (error !== undefined && !outcomes.some(isJobChange)) throw error;
   return { responses };
+}
+
+/** The token gets back what it has paid for the changes that have not begun, because its client will send them again. */
+async function changeAndRefund(call: ListCall, admitted: readonly ListedChange[]): Promise<ListedOutcome[]> {
+  let begunCount = 0;
+  try {
+    const outcomes = await jobsOf(call).changeMany(admitted);
+    begunCount = outcomes.filter((outcome) => outcome !== null).length;
+    return outcomes;
+  } catch (error) {
+    if (mayHaveTakenEffect(error)) begunCount = admitted.length;
+    throw error;
+  } finally {
+    // The HTTP request itself always counts.
+    for (let count = Math.max(1, begunCount); count < admitted.length; count++) call.exchange.grant?.account?.withdraw("append");
+  }
 }
 
 /** Returns how many of the changes the token's limits allow now. The first has been admitted as the HTTP request. */
