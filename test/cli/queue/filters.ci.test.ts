@@ -9,6 +9,9 @@ import { QueueJobs } from "../../../src/services/queues/service/job-service.ts";
 import { OVERRIDES_MAX } from "../../../src/services/queues/state/entries/offset-overrides.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
+import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
+import { JobRequests } from "../../services/queues/job-requests.ts";
+import { Family } from "../../services/queues/workflows/children/family.ts";
 import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { FakeProcess } from "../fake-process.ts";
@@ -23,14 +26,19 @@ afterAll(() => node[Symbol.asyncDispose]());
 /** Sends Ctrl-C to the latest command. */
 let interrupt = (): void => {};
 
-async function pico(line: string, rule: FaultRule = () => PASS, overrides: object = {}) {
-  const proxy = await FaultProxy.start(node.pico, rule);
+function pico(line: string, rule?: FaultRule, overrides?: object) {
+  return picoAt(node.pico, line, rule, overrides);
+}
+
+async function picoAt(url: string, line: string, rule: FaultRule = () => PASS, overrides: object = {}) {
+  const proxy = await FaultProxy.start(url, rule);
   const onStopSignal = (listener: () => void): void => {
     interrupt = listener;
   };
   const self = Object.assign(new FakeProcess({ environment: { PICO_ENDPOINT: proxy.url } }), { onStopSignal }, overrides);
   const exitCode = await runProgram(["queue", ...line.split(" ")], self).finally(() => proxy.close());
-  return { exitCode, output: self.outputText, refs: [...(self.outputText.match(/^\S+/gm) ?? [])], errors: self.errorText };
+  const refs = [...(self.outputText.match(/^\S+/gm) ?? [])];
+  return { exitCode, output: self.outputText, refs, errors: self.errorText, requestCount: proxy.requests.length };
 }
 
 async function create(name: string, settings: object = {}): Promise<PicoQueue> {
@@ -321,20 +329,38 @@ test("a redrive leaves a job that has died again since it was listed", async () 
   expect(errors).toBe("redriven=0\npico: 1 of 1 matching jobs had been redriven meanwhile, and have died again\n");
 });
 
-test("more jobs than fit one request are redriven in their order, listed and cancelled, each with a few requests", async () => {
-  const queue = await create("many");
-  const refs = await Promise.all(Array.from({ length: 1100 }, (_, at) => queue.send(at, { key: "anna" })));
-  for (let round = 0; round < 11; round++) await rejectAll(queue);
-  for (const line of ["redrive many --key anna", "jobs many", "cancel many --key anna"]) {
-    let count = 0;
-    const result = await pico(line, (_, index) => {
-      count = index + 1;
-      return PASS;
-    });
+test("more jobs than fit one request are redriven in their order, listed and cancelled, each with at most 20 requests", async () => {
+  // This node's clock stands still, so no request runs out of time.
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  await queue.sendAll(Array(1100).fill({ key: "anna", body: "a" }));
+  const refs = (await Array.fromAsync(new PicoClient({ url: queue.node.url }).queue(queue.name).jobs())).map(({ ref }) => ref);
+  expect(refs).toHaveLength(1100);
+  for (let round = 0; round < 2; round++) await queue.rejectAll();
+  for (const line of [`redrive ${queue.name} --key anna`, `jobs ${queue.name}`, `cancel ${queue.name} --key anna`]) {
+    const result = await picoAt(queue.node.url, line);
     expect(result).toMatchObject({ exitCode: 0, refs });
-    expect(count).toBeLessThan(100);
+    expect(result.requestCount).toBeLessThanOrEqual(20);
   }
-  expect(await queue.describe()).toMatchObject({ ready: 0, dead: 0 });
+  expect(await queue.call("GET", "")).toMatchObject({ ready: 0, dead: 0 });
+});
+
+test("a cancel counts and prints the matching children that the cancel of their parent has ended first", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { leaseMs: HOUR_MS });
+  const family = new Family(cluster, queue, queue);
+  await queue.post({ key: "anna" });
+  const parent = await queue.receiveOne();
+  const children: string[] = [];
+  for (let count = 0; count < 3; count++) children.push(await family.sendChild(parent, { key: "anna", delayMs: HOUR_MS }));
+  await family.store(parent, family.callOf(children));
+  await family.sleep(parent);
+  using changes = oneChangePerRequest();
+  const result = await picoAt(queue.node.url, `cancel ${queue.name} --key anna`, async () => {
+    if (changes.mock.calls.length > 0) await family.untilCleaned();
+    return PASS;
+  });
+  expect(result).toMatchObject({ exitCode: 0, refs: [parent.ref, ...children], errors: "cancelled=4\n" });
 });
 
 test("with --state done, the filters apply to this queue's finished jobs as they were sent", async () => {

@@ -21,6 +21,8 @@ export interface ListedJob {
   readonly retryTag: string | undefined;
   /** The dead letters of one key are redriven in their order. */
   readonly keyHash: number | null;
+  /** The reference of the job's parent, if it is a child. */
+  readonly parent: string | undefined;
 }
 
 interface ListChangerDeps {
@@ -62,9 +64,10 @@ export class ListChanger {
     const doubtful: { ref: string; previousState: JobState | undefined }[] = [];
     for (const [at, job] of jobs.entries()) {
       const { ref } = job;
-      const { status = "alone", previousState, mayHaveChanged = true, error }: Partial<ChangeOutcome> = outcomes[at] ?? {};
+      const { status = "alone", previousState, wasCancelled, mayHaveChanged = true, error }: Partial<ChangeOutcome> = outcomes[at] ?? {};
       const isUnknown = fates.get(ref) === "unknown";
-      if (status === "changed") {
+      // The cancel of an earlier job may have ended this one, which is then its descendant.
+      if (status === "changed" || (wasCancelled === true && job.parent !== undefined)) {
         fates.set(ref, "changed");
         changed.push(ref);
       } else if (status === "alone") {

@@ -12,6 +12,7 @@ export interface ChangeList {
 export interface ChangeOutcome {
   readonly status: "changed" | "unchanged" | "alone";
   readonly previousState?: JobState;
+  readonly wasCancelled?: boolean;
   readonly mayHaveChanged?: boolean;
   readonly error?: string;
 }

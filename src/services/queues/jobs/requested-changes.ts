@@ -43,9 +43,11 @@ export function changeJobs(queue: ChangingQueue, changes: readonly ListedChange[
       async apply(change, turn, holder) {
         const ofJob = new JobEffects(effects);
         try {
-          const job = await apply(queue, requireOwnRef(change.ref, prefix), change, { effects: ofJob, turn, holder });
+          const origin = requireOwnRef(change.ref, prefix);
+          const job = await apply(queue, origin, change, { effects: ofJob, turn, holder });
           hasAnyOutput ||= hasOutput(job);
-          return describeChange(job, change);
+          const wasCancelled = job === null && change.action === "cancel" && context.state.history.find(origin)?.outcome === "cancelled";
+          return { ...describeChange(job, change), ...(wasCancelled && { wasCancelled }) };
         } catch (error) {
           throw ofJob.hasAny && isPicoError(error) ? afterPossibleEffect(error) : error;
         }

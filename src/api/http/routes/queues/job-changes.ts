@@ -40,6 +40,7 @@ const Outcome = t.Object(
   {
     status: OneOf(["changed", "unchanged", "alone"], "`alone` means that this change has failed or has not begun, and should be repeated"),
     previousState: t.Optional(OneOf([...LISTED_STATES, "done"], "The state in which the job was found. Absent with `alone`")),
+    wasCancelled: t.Optional(t.Boolean({ description: "True if a cancel has found the job cancelled already, and the queue remembers that" })),
     mayHaveChanged: t.Optional(t.Boolean({ description: "With `alone`: whether the change may have taken effect all the same" })),
     error: t.Optional(t.String({ description: "The code of the error, if the change has failed" })),
     message: t.Optional(t.String({ description: "The message of that error" })),
@@ -165,9 +166,10 @@ async function changeAll(
   for (const [at, change] of changes.entries()) {
     const outcome = outcomes[at] ?? null;
     if (outcome === null) responses.push({ status: "alone", mayHaveChanged: false });
-    else if (isJobChange(outcome))
-      responses.push({ status: outcome.changed ? "changed" : "unchanged", previousState: outcome.previousState });
-    else {
+    else if (isJobChange(outcome)) {
+      const { changed, ...found } = outcome;
+      responses.push({ status: changed ? "changed" : "unchanged", ...found });
+    } else {
       const error = new PicoError(outcome.error.code, outcome.error.message, outcome.error.details);
       errors.push(error);
       await Promise.allSettled([call.audit([actOf(change)], () => Promise.reject(error))]);
