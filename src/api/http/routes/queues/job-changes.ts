@@ -40,7 +40,9 @@ const Outcome = t.Object(
   {
     status: OneOf(["changed", "unchanged", "alone"], "`alone` means that this change has failed or has not begun, and should be repeated"),
     previousState: t.Optional(OneOf([...LISTED_STATES, "done"], "The state in which the job was found. Absent with `alone`")),
-    wasCancelled: t.Optional(t.Boolean({ description: "True if a cancel has found the job cancelled already, and the queue remembers that" })),
+    wasCancelled: t.Optional(
+      t.Boolean({ description: "True if a cancel has found the job cancelled already, and the queue remembers that" }),
+    ),
     mayHaveChanged: t.Optional(t.Boolean({ description: "With `alone`: whether the change may have taken effect all the same" })),
     error: t.Optional(t.String({ description: "The code of the error, if the change has failed" })),
     message: t.Optional(t.String({ description: "The message of that error" })),
