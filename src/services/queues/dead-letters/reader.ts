@@ -56,8 +56,18 @@ export interface StreamPage {
 /** The tail of each stream, by stream id. */
 export type Tails = ReadonlyMap<number, number>;
 
+/** The offsets of one stream that have been passed to `statusOf` at the same moment. */
+interface SharedStatuses {
+  readonly offsets: number[];
+  readonly statuses: Promise<DeadLetterStatus[]>;
+}
+
 export class DeadLetterReader {
   readonly index: DeadLetterIndex;
+  /** The search for the dead-letter queue that has not begun yet. */
+  #nextSearch: Promise<DeadLetterQueue | null> | null = null;
+  /** By stream id, the requests for statuses that have not begun yet. */
+  readonly #nextStatuses = new Map<number, SharedStatuses>();
 
   constructor(
     private readonly context: QueueContext,
@@ -66,15 +76,36 @@ export class DeadLetterReader {
     this.index = new DeadLetterIndex(context);
   }
 
+  /** Calls that are made together share one search, which begins after all of them. */
   findDeadLetterQueue(): Promise<DeadLetterQueue | null> {
-    return findDeadLetterQueue(this.context, this.queues);
+    this.#nextSearch ??= Promise.resolve().then(() => {
+      this.#nextSearch = null;
+      return findDeadLetterQueue(this.context, this.queues);
+    });
+    return this.#nextSearch;
   }
 
-  /** Returns the status of one dead letter. The queue must not have redriven or dropped it, so `ledger.has` must be true. */
+  /**
+   * Returns the status of one dead letter. The queue must not have redriven or dropped it, so `ledger.has` must be true. Calls that are
+   * made together share one request to the dead-letter queue.
+   */
   async statusOf({ streamId, offset }: Position): Promise<DeadLetterStatus> {
     if (!streamsOf(this.context.view, this.context.ledger.streamName).some((stream) => stream.streamId === streamId)) return "hidden";
-    const [status = "listed"] = await this.#statusesOf(await this.findDeadLetterQueue(), streamId, [offset]);
-    return status;
+    const { offsets, statuses } = this.#nextStatuses.get(streamId) ?? this.#startSharedStatuses(streamId);
+    const at = offsets.length;
+    offsets.push(offset);
+    return (await statuses)[at] ?? "listed";
+  }
+
+  #startSharedStatuses(streamId: number): SharedStatuses {
+    const offsets: number[] = [];
+    const statuses = Promise.resolve().then(async () => {
+      this.#nextStatuses.delete(streamId);
+      return this.#statusesOf(await this.findDeadLetterQueue(), streamId, offsets);
+    });
+    const shared = { offsets, statuses };
+    this.#nextStatuses.set(streamId, shared);
+    return shared;
   }
 
   async #statusesOf(deadLetterQueue: DeadLetterQueue | null, streamId: number, offsets: number[]): Promise<DeadLetterStatus[]> {

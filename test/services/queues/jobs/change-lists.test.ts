@@ -1,14 +1,21 @@
 /** `POST /cancels` and `POST /retries` with long lists. `retry-batches.test.ts` has the tags and keys of retries. */
-import { describe, expect, spyOn, test } from "bun:test";
+import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { unavailable } from "../../../../src/lib/errors.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
 import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
+import { BacklogDuplicates } from "../../../../src/services/queues/core/intake/backlog-duplicates.ts";
+import * as deadLetterQueue from "../../../../src/services/queues/dead-letters/dead-letter-queue.ts";
 import { runChangeList } from "../../../../src/services/queues/jobs/change-list.ts";
 import { Jobs } from "../../../../src/services/queues/jobs/jobs.ts";
+import { QueueJobs } from "../../../../src/services/queues/service/job-service.ts";
+import { QUEUE_LOOKAHEAD } from "../../../../src/wire/queue-settings.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { AUTH, issue, ok, ROOT } from "../../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
+
+setDefaultTimeout(120_000);
 
 async function change(queue: JobRequests, route: string, requests: readonly object[]) {
   return (await queue.call("POST", route, { requests })).responses;
@@ -55,7 +62,7 @@ describe.each([
       { status: "unchanged", previousState: "done" },
       { status: "changed", previousState: "dead" },
       { status: "changed", previousState: "ready" },
-      { status: "unchanged", previousState: "done" },
+      { status: "unchanged", previousState: "done", ...(otherVersion === undefined && { wasCancelled: true }) },
       { status: "alone", mayHaveChanged: false, error: "bad_request", message: expect.stringContaining('"nonsense" is malformed') },
       { status: "unchanged", previousState: "delayed" },
     ]);
@@ -115,6 +122,48 @@ test("the moves of one key share their appends, and a letter that is listed twic
   expect((await queue.receive({ max: 1000 })).map(({ body }) => body)).toEqual(bodies);
 });
 
+test("moves share their appends although the queue has had a large job", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, requests } = await startWithMoves(cluster, 100);
+  await queue.sendAll(["x".repeat(4 * MIB)]);
+  await queue.ackAll();
+  using appends = spyOn(ClusterStreams.prototype, "appendCopies");
+  expect(await change(queue, "/retries", requests)).toEqual(Array(100).fill({ status: "changed", previousState: "dead" }));
+  expect(appends.mock.calls.length).toBeLessThan(10);
+});
+
+test("a list keeps only a few large records in memory, although the queue has read only small ones", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  for (let count = 0; count < 2 * QUEUE_LOOKAHEAD; count += 1000) await queue.sendAll(Array(1000).fill("a"));
+  const refs: string[] = [];
+  for (let count = 0; count < 20; count++) refs.push(await queue.post({ body: "x".repeat(MIB) }));
+  // A cancel makes this call after it has read its record.
+  let keptCount = 0;
+  let keptCountMax = 0;
+  using _slowCancels = spyOn(BacklogDuplicates.prototype, "dropDuplicatesOf").mockImplementation(async () => {
+    keptCountMax = Math.max(keptCountMax, ++keptCount);
+    for (let turn = 0; turn < 200; turn++) await new Promise<void>((resolve) => cluster.clock.soon(resolve));
+    keptCount -= 1;
+  });
+  // The records are read in the order of their offsets, so the first of this list gets its record last.
+  const requests = refs.toReversed().map((ref) => ({ ref }));
+  expect(await change(queue, "/cancels", requests)).toEqual(Array(20).fill({ status: "changed", previousState: "ready" }));
+  expect(keptCountMax).toBeLessThan(8);
+});
+
+test("the moves of one key share their calls to the dead-letter queue", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, bodies, requests } = await startWithMoves(cluster, 200);
+  const letters = new JobRequests(cluster, queue.node, "failed");
+  await letters.settle({ ack: [(await letters.receiveOne()).receipt] });
+  using calls = spyOn(deadLetterQueue, "statusesOf");
+  using searches = spyOn(deadLetterQueue, "findDeadLetterQueue");
+  expect((await change(queue, "/retries", requests)).map(({ status }) => status)).toEqual(["unchanged", ...Array(199).fill("changed")]);
+  for (const { mock } of [calls, searches]) expect(mock.calls.length).toBeWithin(1, 20);
+  expect((await queue.receive({ max: 1000 })).map(({ body }) => body)).toEqual(bodies.slice(1));
+});
+
 test("no move overtakes an earlier one of its key that the source has refused", async () => {
   await using cluster = new PayloadCluster();
   const { queue, bodies, requests } = await startWithMoves(cluster, 150);
@@ -145,6 +194,23 @@ test("a change that fails after an effect says that it may have taken effect", a
   expect(await queue.errorOf("POST", "/cancels", { requests: failing })).toStartWith("500 the request may have taken effect");
 });
 
+test("a change that has waited for memory until the time is up does not begin, and neither does a later one of its key", async () => {
+  let nowMs = 0;
+  const changes = [..."abc"].map((ref) => ({ action: "retry", ref, key: ref === "a" ? "one" : "two" }) as const);
+  const outcomes = await runChangeList(changes, {
+    clock: { monotonicMs: () => nowMs, soon: (resume) => resume() },
+    sliceSize: 3,
+    async apply({ ref }, turn, holder) {
+      if (ref === "a") holder.keep(30 * MIB);
+      if (ref === "b") await holder.waitForRoom();
+      await turn.waitUntilApplied();
+      nowMs += 2000;
+      return { changed: true, previousState: "dead" };
+    },
+  });
+  expect(outcomes).toEqual([{ changed: true, previousState: "dead" }, null, null]);
+});
+
 test("a list yields to the event loop between its slices, and begins none after its time is up", async () => {
   let nowMs = 0;
   const events: string[] = [];
@@ -155,7 +221,7 @@ test("a list yields to the event loop between its slices, and begins none after 
   const changes = [..."abcdef"].map((ref) => ({ action: "cancel", ref }) as const);
   const outcomes = await runChangeList(changes, {
     clock: { monotonicMs: () => nowMs, soon },
-    sliceSize: () => 2,
+    sliceSize: 2,
     async apply({ ref }) {
       events.push(ref);
       nowMs += 600;
@@ -166,15 +232,35 @@ test("a list yields to the event loop between its slices, and begins none after 
   expect(outcomes.map((outcome) => outcome !== null)).toEqual([true, true, true, true, false, false]);
 });
 
-test("each cancel counts against the token's requests, and those beyond the limit change nothing", async () => {
-  await using node = await MemoryNode.start({ auth: AUTH });
+/** Returns the cancels of 30 ready jobs, and a token that may cancel them. */
+async function startWithLimit(node: MemoryNode, requestsPerSec: number) {
   const url = `${node.pico}/_sys/queues/jobs`;
   await ok(ROOT, url, { method: "PUT" });
   const send = () => ok(ROOT, `${url}/messages`, { method: "POST", body: { body: "a" } });
-  const body = { requests: (await Promise.all(Array.from({ length: 30 }, send))).map(({ ref }) => ({ ref })) };
-  const scope = { audiences: ["pico"], ops: ["read", "trim"], streams: [{ prefix: "/jobs" }], limits: { requestsPerSec: 2 } };
-  const { responses } = await ok(await issue(node, scope, "limited"), `${url}/cancels`, { method: "POST", body });
+  const requests = (await Promise.all(Array.from({ length: 30 }, send))).map(({ ref }) => ({ ref }));
+  const scope = { audiences: ["pico"], ops: ["read", "trim"], streams: [{ prefix: "/jobs" }], limits: { requestsPerSec } };
+  return { url, requests, token: await issue(node, scope, "limited") };
+}
+
+test("each cancel counts against the token's requests, and those beyond the limit change nothing", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const { url, requests, token } = await startWithLimit(node, 2);
+  const { responses } = await ok(token, `${url}/cancels`, { method: "POST", body: { requests } });
   expect(responses[0].status).toBe("changed");
   expect(responses.at(-1)).toEqual({ status: "alone", mayHaveChanged: false });
   expect((await ok(ROOT, url)).ready).toBe(responses.filter(({ status }) => status === "alone").length);
+});
+
+test("a cancel that has not begun costs the token nothing, however often it is repeated", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const { url, requests, token } = await startWithLimit(node, 31);
+  const cancelFrom = (at: number) => ok(token, `${url}/cancels`, { method: "POST", body: { requests: requests.slice(at) } });
+  const { changeMany } = QueueJobs.prototype;
+  using _firstOnly = spyOn(QueueJobs.prototype, "changeMany")
+    .mockImplementation(async function (this: QueueJobs, changes) {
+      return [...(await changeMany.call(this, changes.slice(0, 1))), ...changes.slice(1).map(() => null)];
+    })
+    .mockImplementationOnce(() => Promise.reject(unavailable("the queue is moving")));
+  await expect(cancelFrom(0)).rejects.toThrow();
+  for (const at of requests.keys()) expect((await cancelFrom(at)).responses[0].status).toBe("changed");
 });
