@@ -77,7 +77,7 @@ export function openDialog(options) {
   updateButton();
   document.body.append(dialog);
   dialog.showModal();
-  if (keepsDraft && changes.restoreDraft()) heading.after(draftNotice(changes));
+  if (keepsDraft) restoreDraft(changes, heading);
   return dialog;
 }
 
@@ -113,14 +113,24 @@ function onClickOutside(dialog, listener) {
   });
 }
 
-function draftNotice(changes) {
+function restoreDraft(changes, heading) {
   const onclick = () => {
     changes.undo();
     notice.remove();
   };
-  const startOver = element("button", { type: "button", onclick }, "Start over");
-  const notice = element("p", { class: "draft-notice", role: "status" }, "This has what you typed earlier, and did not send.", startOver);
-  return notice;
+  const text = element("span");
+  const notice = element(
+    "p",
+    { class: "draft-notice", role: "status" },
+    text,
+    element("button", { type: "button", onclick }, "Start over"),
+  );
+  changes.restoreDraft((missingLabels) => {
+    const exception =
+      missingLabels.length === 0 ? "" : ` Not restored, because the form does not show them yet: ${missingLabels.join(", ")}.`;
+    text.textContent = `This has what you typed earlier, and did not send.${exception}`;
+    heading.after(notice);
+  });
 }
 
 /** Opens a confirmation dialog whose button is enabled only after the user types the exact name of the stream or topic. */

@@ -1,53 +1,90 @@
 /** Tells which fields of a dialog's form the user has changed, and keeps those of a dismissed dialog for when it is opened again. */
-import { session } from "./auth/session.js";
+import { UserDrafts } from "./auth/user-drafts.js";
 
 const DRAFTS_MAX = 20;
 
-/** The changed values of dismissed forms, by their fields' positions. They may hold a secret, so they are never stored. */
-const drafts = new Map();
-session.addEventListener("logout", () => drafts.clear());
+/** Each is a list of `{ label, index, state }`, where `index` counts the earlier fields with that label. They may hold a secret, so they are never stored. */
+const drafts = new UserDrafts();
 
 export class FormChanges {
   #form;
-  /** The value of each field when the form was opened. */
-  #initial;
+  /** The value of each field when it appeared. */
+  #initial = new Map();
   #draftKey;
+  /** The part of a restored draft whose fields have not appeared yet. */
+  #pending = [];
+  #onRestore = () => {};
 
   /** `identity` tells this form from the others on its page. A draft returns only to a form that starts with the same values. */
   constructor(form, identity) {
     this.#form = form;
-    this.#initial = new Map(this.#fields().map((field) => [field, stateOf(field)]));
-    this.#draftKey = JSON.stringify([location.hash.split("?")[0], identity, [...this.#initial.values()]]);
+    this.#draftKey = JSON.stringify([location.hash.split("?")[0], identity, this.#fields().map(stateOf)]);
+    new MutationObserver(() => this.#restorePending()).observe(form, { childList: true, subtree: true });
   }
 
-  /** Whether any of the fields has a new value. One that was added after the form was opened counts once it is filled in. */
+  /** Whether any of the fields has a new value. */
   isChanged(fields = this.#fields()) {
-    return fields.some((field) => stateOf(field) !== (this.#initial.get(field) ?? (isCheckable(field) ? false : "")));
+    return fields.some((field) => this.#initial.has(field) && stateOf(field) !== this.#initial.get(field));
   }
 
   keepDraft() {
-    const changed = [...this.#initial.keys()].flatMap((field, at) => (this.isChanged([field]) ? [[at, stateOf(field)]] : []));
-    if (changed.length > 0) drafts.set(this.#draftKey, changed);
+    const changed = this.#labelledFields().filter(({ field }) => this.isChanged([field]));
+    const draft = [...changed.map(({ field, label, index }) => ({ label, index, state: stateOf(field) })), ...this.#pending];
+    if (draft.length > 0) drafts.set(this.#draftKey, draft);
     if (drafts.size > DRAFTS_MAX) drafts.delete(drafts.keys().next().value);
   }
 
-  /** Returns true if there was a draft. */
-  restoreDraft() {
-    const fields = [...this.#initial.keys()];
-    const changed = drafts.get(this.#draftKey) ?? [];
+  /** If there is a draft, calls `onRestore` with the labels of its fields that the form lacks, and again whenever one appears. */
+  restoreDraft(onRestore) {
+    this.#pending = drafts.get(this.#draftKey) ?? [];
     drafts.delete(this.#draftKey);
-    for (const [at, state] of changed) enter(fields[at], state);
-    return changed.length > 0;
+    this.#onRestore = onRestore;
+    if (this.#pending.length > 0 && !this.#restorePending()) this.#report();
   }
 
   undo() {
+    this.#pending = [];
     for (const [field, state] of this.#initial) {
       if (this.isChanged([field])) enter(field, state);
     }
   }
 
+  /** Returns true if it has restored a field. One choice may bring up the fields of the next ones. */
+  #restorePending() {
+    const before = this.#pending;
+    this.#fields();
+    this.#pending = before.filter(({ label, index, state }) => {
+      const { field } = this.#labelledFields().find((each) => each.label === label && each.index === index) ?? {};
+      if (field === undefined || !isOffered(field, state)) return true;
+      enter(field, state);
+      field.closest("details")?.setAttribute("open", "");
+      return false;
+    });
+    const hasRestored = this.#pending.length < before.length;
+    if (hasRestored) this.#report();
+    return hasRestored;
+  }
+
+  #report() {
+    this.#onRestore([...new Set(this.#pending.map(({ label }) => label))]);
+  }
+
+  #labelledFields() {
+    const counts = new Map();
+    return this.#fields().map((field) => {
+      const label = field.labels[0]?.textContent ?? field.ariaLabel ?? "";
+      counts.set(label, (counts.get(label) ?? -1) + 1);
+      return { field, label, index: counts.get(label) };
+    });
+  }
+
+  /** Also notes the values of those that are new. */
   #fields() {
-    return [...this.#form.querySelectorAll("input:not([type=file]), textarea, select")];
+    const fields = [...this.#form.querySelectorAll("input:not([type=file], [type=hidden]), textarea, select")];
+    for (const field of fields) {
+      if (!this.#initial.has(field)) this.#initial.set(field, stateOf(field));
+    }
+    return fields;
   }
 }
 
@@ -57,6 +94,10 @@ function isCheckable(field) {
 
 function stateOf(field) {
   return isCheckable(field) ? field.checked : field.value;
+}
+
+function isOffered(field, state) {
+  return !field.disabled && (field.options === undefined || [...field.options].some(({ value }) => value === state));
 }
 
 /** Sets a field as the user would, so that its listeners run. A radio button is cleared by choosing another. */

@@ -139,6 +139,7 @@ export class NodeFeed {
     // A provider's token may have another role after its renewal. The next poll asks for that role's refusals.
     if (permissions.areKnown && value.id !== this.identity?.id) return this.forget();
     this.identity = value;
+    session.identify(value);
     if (session.token !== null && !permissions.areKnown) permissions.learn(value);
   }
 

@@ -21,6 +21,7 @@ test("a name is a prefix only if it ends with a star or a slash, and is not quot
   const matchers = [{ prefix: "" }, { prefix: "/chat/" }, { exact: "/a*b" }, { exact: "/dir/" }];
   expect(parseMatchers('*\n chat/* \n\n"/a*b"\r\n"/dir/"', "/")).toEqual(matchers);
   expect(parseMatchers("/crm/, shop/*,/one", "/")).toEqual([{ prefix: "/crm/" }, { prefix: "/shop/" }, { exact: "/one" }]);
+  for (const text of ["/crm/ /shop/", "/crm/;/shop/"]) expect(() => parseMatchers(text, "/")).toThrow("looks like several names");
   expect(() => parseMatchers("/crm/* /shop/*", "/")).toThrow('"/crm/* /shop/*" has a * before its end');
   expect(parseMatchers("/mail-*", "/")).toEqual([{ startsWith: "/mail-" }]);
   expect(parseTextMatchers("svc/*\nci-*")).toEqual([{ prefix: "svc/" }, { prefix: "ci-" }]);

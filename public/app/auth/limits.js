@@ -63,7 +63,8 @@ export function makeLimitFields(own = {}) {
 
 function parseLimit({ name, label, unit }, input) {
   try {
-    const isFraction = unit > 1 && /^\d+\.\d+$/.test(input.value.trim());
+    // "1.000" may be meant as a thousand.
+    const isFraction = unit > 1 && /^\d+\.\d+$/.test(input.value.trim()) && !/^[1-9]\d{0,2}\.\d{3}$/.test(input.value.trim());
     const value = isFraction ? Number(input.value) : typedCount(input);
     return value === null ? [] : [[name, Math.round(value * unit)]];
   } catch (error) {

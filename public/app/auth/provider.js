@@ -88,6 +88,11 @@ export async function revokeRefreshToken({ provider, refreshToken }) {
   });
 }
 
+/** Any response will do. The page's policy lets it reach only the endpoints for tokens. */
+export async function checkReachable({ metadata }) {
+  await fetchFromProvider(metadata.token_endpoint, { method: "HEAD", mode: "no-cors" });
+}
+
 async function callProvider(provider, request) {
   const oauth = await loadLibrary();
   // The times in an ID token are checked, and the browser's clock may be minutes off.

@@ -88,6 +88,9 @@ export function parseTextMatchers(text, lead = "") {
     if (name.slice(0, -1).includes("*")) {
       throw new Error(`"${item}" has a * before its end. Separate names with commas, and put one that really has a * in double quotes.`);
     }
+    if (/[\s;]\//.test(name)) {
+      throw new Error(`"${item}" looks like several names. Separate them with commas, or put it in double quotes if it is one.`);
+    }
     if (name.endsWith("*")) return { prefix: name.slice(0, -1) };
     return name.endsWith("/") ? { prefix: name } : { exact: name };
   });

@@ -15,6 +15,8 @@ class Session extends EventTarget {
   isLocked = false;
   /** Why the last token stopped working, or null. */
   rejection = null;
+  /** Tells one user from another, whatever their current token. Null until the node has said who it is. */
+  user = null;
   /** The provider, if the tab's last page was left during a renewal, so that the next refresh token never arrived. Otherwise null. */
   interruptedProvider = null;
 
@@ -47,6 +49,12 @@ class Session extends EventTarget {
     this.token = null;
     this.#renewal = null;
     this.isLocked = true;
+  }
+
+  /** Takes the response from `/admin/identity`, and dispatches `identify`. A provider's user may get another role, and so another id. */
+  identify({ id, subject }) {
+    this.user = JSON.stringify(subject ? { subject } : { id });
+    this.dispatchEvent(new Event("identify"));
   }
 
   logIn(token, renewal = null) {

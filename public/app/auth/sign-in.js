@@ -4,7 +4,7 @@
  */
 import { errorMessage, RequestError, sendForJson } from "../requests.js";
 import { checkToken } from "./api.js";
-import { prepareAuthorization, redeemCode } from "./provider.js";
+import { checkReachable, prepareAuthorization, redeemCode } from "./provider.js";
 import { session } from "./session.js";
 
 /** In session storage, while the user is at the provider. */
@@ -58,11 +58,17 @@ async function goToProvider(provider, prompt, { replacesPage = false } = {}) {
   else location.assign(url);
 }
 
+/** Rejects if the provider is down, because the browser would replace the dashboard by its error page. */
+async function signInAgain(provider) {
+  await checkReachable(provider);
+  await goToProvider(provider, null, { replacesPage: true });
+}
+
 /** Call it before the first page is shown. If the URL has a provider's response, removes that and finishes the sign-in. */
 export function wireSignIn() {
   session.addEventListener("logout", () => setFlag(MUST_AUTHENTICATE_KEY, true));
   // A provider that still knows the user sends them back without a question. Until then, or if that fails, the old token applies.
-  if (session.interruptedProvider !== null) goToProvider(session.interruptedProvider, null, { replacesPage: true }).catch(() => {});
+  if (session.interruptedProvider !== null) signInAgain(session.interruptedProvider).catch(() => {});
   const parameters = new URLSearchParams(location.search);
   if (!parameters.has("code") && !parameters.has("error")) return;
   const attempt = takeAttempt(parameters.get("state"));
@@ -119,7 +125,7 @@ function needsConsent({ provider, prompt }) {
   return prompt !== "consent" && !hasFlag(SKIPS_CONSENT_KEY) && provider.scope.split(" ").includes("offline_access");
 }
 
-function isFromExplorer({ path }) {
+function isFromExplorer({ path = "/" }) {
   return path.startsWith(EXPLORER_PATH);
 }
 

@@ -1,15 +1,14 @@
 /**
  * What the user has typed into the Append tab of each stream, and not sent. It is in session storage only while the tab shows another
- * document or reloads, and is dropped when the user logs out.
+ * document or reloads.
  */
-import { session } from "../auth/session.js";
+import { UserDrafts } from "../auth/user-drafts.js";
 
 const STORAGE_KEY = "pico-append-drafts";
 const EMPTY_DRAFT = { mode: "one", body: "", key: "", headers: "" };
 
-const drafts = new Map(takeStored());
+const drafts = new UserDrafts(takeStored());
 
-session.addEventListener("logout", () => drafts.clear());
 addEventListener("pagehide", store);
 
 /** Returns the stream's `{ mode, body, key, headers }`. Changes to it are kept. */
@@ -22,9 +21,9 @@ function takeStored() {
   try {
     const text = sessionStorage.getItem(STORAGE_KEY);
     sessionStorage.removeItem(STORAGE_KEY);
-    return JSON.parse(text) ?? [];
+    return JSON.parse(text) ?? {};
   } catch {
-    return [];
+    return {};
   }
 }
 
@@ -33,7 +32,7 @@ function store() {
   // The browser may keep this page alive for Back, and then reloads it.
   drafts.clear();
   try {
-    if (typed.length > 0) sessionStorage.setItem(STORAGE_KEY, JSON.stringify(typed));
+    if (typed.length > 0) sessionStorage.setItem(STORAGE_KEY, JSON.stringify({ owner: drafts.owner, entries: typed }));
   } catch {
     // Storage is blocked or full, so the drafts last only as long as this page.
   }

@@ -55,6 +55,37 @@ describeInBrowser("dialogs", () => {
   );
 
   test(
+    "restores the fields that appear later, and names those that are missing",
+    async () => {
+      const page = await dashboard.open("#/streams");
+      const reopen = async (name) => {
+        await page.keyboard.press("Escape");
+        await button(page, name).first().click();
+      };
+      await button(page, "Create stream").first().click();
+      await page.getByText("Partitioned topic", { exact: true }).click();
+      await page.getByLabel("Partitions", { exact: true }).fill("3");
+      await page.getByText("More settings").click();
+      await page.getByLabel("Retention", { exact: true }).fill("7");
+      await reopen("Create stream");
+      await page.getByText("This has what you typed earlier, and did not send.", { exact: true }).waitFor();
+      expect(await page.getByLabel("Partitions", { exact: true }).inputValue()).toBe("3");
+      expect(await page.getByLabel("Retention", { exact: true }).inputValue()).toBe("7");
+      await button(page, "Cancel").click();
+
+      await page.getByRole("link", { name: "Tokens" }).click();
+      await button(page, "Issue token").click();
+      await button(page, "Add streams with other permissions").click();
+      await page.getByLabel("Further streams").fill("/events/*");
+      await reopen("Issue token");
+      await page.getByText("does not show them yet: Further streams.").waitFor();
+      await button(page, "Add streams with other permissions").click();
+      expect(await page.getByLabel("Further streams").inputValue()).toBe("/events/*");
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "opens once on a double click, though it loads something first",
     async () => {
       await fetch(`${dashboard.picoUrl}/orders`, { method: "PUT" });

@@ -196,12 +196,38 @@ describeInBrowser("signing in", () => {
     );
     await passMostOfAnHour(page);
     expect((await spent.promise).status).toBe(200);
+    // The page first asks whether the provider is up.
+    dashboard.expectFailures(/status of 40\d.*\/token$/);
     await page.reload();
     await eventually("a new token", async () => ![before, null].includes(await storedToken(page).catch(() => null)), TEST_MS_MAX);
     await untilLive(page);
     expect(page.url()).toBe(`${dashboard.adminUrl}/${LIVE_VIEW}`);
     await reloadWithExpiredToken(page);
     await untilLive(page);
+  });
+
+  it("a reload after a failed renewal stays on the dashboard while the provider is down", async () => {
+    const page = await signIn("supporter");
+    await untilLive(page);
+    dashboard.expectFailures(/net::ERR_FAILED.*\/token$/);
+    await page.route(`${provider.issuer}/**`, (route) => route.abort());
+    await Promise.all([page.waitForEvent("requestfailed", (request) => request.url().endsWith("/token")), passMostOfAnHour(page)]);
+    await Promise.all([page.waitForEvent("requestfailed", (request) => request.url().startsWith(provider.issuer)), page.reload()]);
+    await untilLive(page);
+  });
+
+  it("a draft outlasts its user's token, but does not reach the next user", async () => {
+    provider.givesRefreshTokens = false;
+    const page = await signIn("supporter");
+    await page.getByRole("link", { name: "Append", exact: true }).click();
+    const body = page.locator("textarea").first();
+    await body.fill("not sent yet");
+    await reloadWithExpiredToken(page);
+    await press(page, "Sign in");
+    expect(await body.inputValue()).toBe("not sent yet");
+    await reloadWithExpiredToken(page);
+    await pasteToken(page);
+    expect(await body.inputValue()).toBe("");
   });
 
   it("the API's page renews the token, follows the role, appends a text and logs out", async () => {

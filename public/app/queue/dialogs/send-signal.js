@@ -35,7 +35,7 @@ export async function openSignalDialog(queue, job, refresh) {
     choiceBox,
   ];
   const submit = () => send(queue, job, choice.value, readJson(value.value), refresh);
-  openDialog({ title: "Send the signal", subject: job.ref, content, submitLabel: "Send", submit });
+  openDialog({ title: "Send the signal", subject: [job.ref, job.wait.name], content, submitLabel: "Send", submit });
   const others = (await readOpenWaits(queue, job)).filter(({ type, name }) => type === "wait" && name !== job.wait.name);
   choice.append(...others.map(optionOf));
   if (others.length > 0) choiceBox.append(field("Signal", choice, "The job has several open waits."));
@@ -56,7 +56,7 @@ export async function openReplaceSignalDialog(queue, job, refresh, signal) {
     element("p", { class: "hint" }, "The job then goes on from its wait, and repeats no stored step. A dead job is redriven."),
   ];
   const submit = () => send(queue, job, invalid.name, readJson(value.value), refresh);
-  openDialog({ title: "Replace the signal", subject: job.ref, content, submitLabel: "Send", submit });
+  openDialog({ title: "Replace the signal", subject: [job.ref, invalid.name], content, submitLabel: "Send", submit });
 }
 
 /** A job that runs again with its invalid signal fails again, unless its handler has changed. */
