@@ -4,6 +4,7 @@
  */
 import { type GroupService, type GroupsByUse, groupStreamName } from "../../../services/groups/core/group-service.ts";
 import { type Chosen, type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
+import { type GroupHealth, StallDetector } from "./stall-detector.ts";
 
 const SHOWN_IDLE_MAX = 3;
 
@@ -34,6 +35,7 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
   protected readonly prefix = groupStreamName("");
   #chosen: GroupsByUse = { live: [], idle: [] };
   #live: ReadonlySet<string> = new Set();
+  readonly #stalls = new StallDetector();
 
   get latest(): GroupSamples {
     return { groups: this.samples, isTruncated: this.isTruncated, unresponsiveCount: this.unresponsiveCount };
@@ -44,6 +46,10 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
     return this.samples.filter(({ group }) => this.exists(group));
   }
 
+  healthOf({ group, lag }: GroupSample): GroupHealth {
+    return lag === null ? "unknown" : this.#stalls.healthOf(group);
+  }
+
   /** Keeps the live groups among these, and only the first few idle ones, whose lag grows as fast as their streams. */
   withFewIdle<Named extends { readonly name: string }>(groups: readonly Named[]): Named[] {
     const byName = new Map(groups.map((group) => [group.name, group]));
@@ -52,6 +58,7 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
   }
 
   protected async choose({ groups }: SampledCore): Promise<Chosen> {
+    this.#stalls.keepOnly(new Set(this.samples.map(({ group }) => group)));
     const { live, idle } = await groups.byUse();
     this.#live = new Set(live);
     this.#chosen = { live, idle: idle.slice(0, SAMPLED_MAX) };
@@ -66,6 +73,8 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
     const { members, units } = await groups.describe(group);
     const lag = units.reduce<number | null>((sum, unit) => (sum === null || unit.lag === null ? null : sum + unit.lag), 0);
     const sample = { group, memberCount: members.length, isLive: members.length > 0 || this.#live.has(group), lag };
+    const positionSum = units.reduce((sum, { position }) => sum + (position ?? 0), 0);
+    this.#stalls.add(group, { ...sample, positionSum, atMs: this.clock.monotonicMs() });
     const withoutCommit = units.flatMap(({ recordsWithoutCommit }) => recordsWithoutCommit ?? []);
     if (lag === null || withoutCommit.length === 0) return sample;
     return { ...sample, recordsWithoutCommit: withoutCommit.reduce((sum, count) => sum + count, 0) };

@@ -8,17 +8,13 @@ import { queueStreamName } from "../../../services/queues/definitions/queue-serv
 import type { NodeCore } from "../../core/node-core.ts";
 import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
 import { askEveryNode } from "./every-node.ts";
-import type { GroupSample, GroupSampler } from "./group-sampler.ts";
+import type { GroupSampler } from "./group-sampler.ts";
 import { History, type HistoryRow } from "./history.ts";
 import { OutcomeRates } from "./outcome-rates.ts";
 import type { QueueSample, QueueSampler } from "./queue-sampler.ts";
 
 const GROWING_MAX = 10;
 const LARGEST_MAX = 10;
-/** Tools leave many groups behind, so a small lag without members is no sign of trouble. */
-const STALLED_LAG_MIN = 1000;
-const STALLED_WITHOUT_MEMBERS_MS = 60_000;
-const STALLED_WITH_MEMBERS_MS = 300_000;
 const SAMPLE_SECONDS = SAMPLE_INTERVAL_MS / 1000;
 const JOB_TOTALS = ["sampledCount", "ready", "leased", "delayed", "dead", "succeeded"] as const;
 
@@ -108,8 +104,11 @@ export class HistorySampler {
     const isVisible = (each: string): boolean => visible === null || visible.has(each);
     const growing = name || kind === "stream" ? [] : history.growing(this.clock.nowMs()).filter((each) => isVisible(each.name));
     const queues = kind === "queue" && !name ? this.queues.all().filter(({ queue }) => isVisible(queue)) : [];
-    const groups = kind === "group" && !name ? this.groups.all().filter(({ group, lag }) => lag !== null && isVisible(group)) : [];
-    const stalled = groups.filter((sample) => this.#isStalled(sample)).map(({ group, lag }) => ({ name: group, value: lag ?? 0 }));
+    const sampled = kind === "group" && !name ? this.groups.all().filter(({ group }) => isVisible(group)) : [];
+    const groups = sampled.filter((sample) => this.groups.healthOf(sample) !== "unknown");
+    const stalled = groups
+      .filter((sample) => this.groups.healthOf(sample) === "stalled")
+      .map(({ group, lag }) => ({ name: group, value: lag ?? 0 }));
     return {
       samples: history.rowsOf(name ?? ""),
       growing: kind === "group" ? this.groups.withFewIdle(growing) : growing,
@@ -117,13 +116,6 @@ export class HistorySampler {
       jobs: sumOf(queues.filter((sample) => this.#isStillHere(sample)).map((sample) => ({ ...sample, sampledCount: 1 }))),
       groups: { sampledCount: groups.length, stalledCount: stalled.length, stalled: largest(this.groups.withFewIdle(stalled)) },
     };
-  }
-
-  /** The lag of a stalled group does not grow while the producers are idle. A group can also commit without members, so a live one gets time. */
-  #isStalled({ group, lag, isLive, memberCount }: GroupSample): boolean {
-    if (lag === null || lag < STALLED_LAG_MIN) return false;
-    const spanMs = memberCount === 0 ? STALLED_WITHOUT_MEMBERS_MS : STALLED_WITH_MEMBERS_MS;
-    return !isLive || this.#histories.group.standsStill(group, this.clock.nowMs(), spanMs);
   }
 
   /** The sample of a queue that has moved stays until its next check, and must not be counted on both nodes. */

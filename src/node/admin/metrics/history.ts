@@ -48,13 +48,6 @@ export class History {
     }
   }
 
-  /** Whether the first value has stayed the same for `spanMs`. */
-  standsStill(name: string, nowMs: number, spanMs: number): boolean {
-    const rows = this.rowsOf(name);
-    const from = rows.findLastIndex(([atMs]) => nowMs - atMs >= spanMs);
-    return from >= 0 && from < rows.length - 1 && rows.slice(from).every(([, value]) => value === rows[from]?.[1]);
-  }
-
   /** Compares the lowest values in each third of the last minutes, so that a backlog that keeps being cleared does not count. */
   growing(nowMs: number): { name: string; value: number; perMinute: number }[] {
     return this.names().flatMap((name) => {

@@ -47,8 +47,8 @@ const HistoryResponse = t.Object({
     t.Object(
       {
         groupCount: t.Number({ description: "The groups of the cluster." }),
-        sampledCount: t.Number({ description: "Those whose lag is known." }),
-        stalledCount: t.Number({ description: "Those with a lag of at least 1,000 that is not being worked off." }),
+        sampledCount: t.Number({ description: "Those that have been watched for long enough to tell whether they are stalled." }),
+        stalledCount: t.Number({ description: "Those with a lag of at least 1,000 whose commits do not advance." }),
         stalled: t.Array(t.Object({ name: t.String(), value: t.Number() }), { description: "Up to ten of those, with their lags." }),
       },
       { description: "For `group` without a name, the groups when they were last sampled." },

@@ -1,9 +1,9 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { SAMPLE_INTERVAL_MS } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
 import { GroupSampler } from "../../../../src/node/admin/metrics/group-sampler.ts";
-import { History } from "../../../../src/node/admin/metrics/history.ts";
 import { HistorySampler } from "../../../../src/node/admin/metrics/history-sampler.ts";
 import { QueueSampler } from "../../../../src/node/admin/metrics/queue-sampler.ts";
+import { StallDetector } from "../../../../src/node/admin/metrics/stall-detector.ts";
 import { ManualClock, settled } from "../../../support/manual-clock.ts";
 import { startMemoryCore } from "../../../support/memory-core.ts";
 import { silentLog } from "../../../support/silent-log.ts";
@@ -58,9 +58,38 @@ test("a caller who may see only some queues gets their dead letters and totals",
   expect(jobs).toMatchObject({ queueCount: 1, sampledCount: 1, dead: 1 });
 });
 
-test("a series stands still only if it has had one value for the whole span", () => {
-  const history = new History(10);
-  const series = { stuck: [9, 5, 5, 5], draining: [9, 5, 4, 3], new: [0, 0, 5, 5] };
-  for (const [name, values] of Object.entries(series)) for (const [at, value] of values.entries()) history.add(name, [at * 1000, value]);
-  expect(Object.keys(series).filter((name) => history.standsStill(name, 3000, 2000))).toEqual(["stuck"]);
+test("a group whose member hangs is unchecked at first, and then stalled, although its lag changes", async () => {
+  using samplers = await startSamplers();
+  const { clock, core, history } = samplers;
+  let position = 0;
+  let nextOffset = 140_000;
+  spyOn(core.groups, "byUse").mockResolvedValue({ live: ["billing"], idle: [] });
+  await settled(core.cluster.ensure("/orders"));
+  await settled(core.groups.commit("billing", [{ unit: "/orders", position, metadata: null, streamId: null }], null));
+  const description = await settled(core.groups.describe("billing"));
+  spyOn(core.groups, "describe").mockImplementation(async () => ({
+    ...description,
+    members: new Array(1),
+    units: description.units.map((unit) => ({ ...unit, position, nextOffset, lag: nextOffset - position })),
+  }));
+  const afterMinutes = async (minutes: number) => {
+    nextOffset += 1;
+    for (let ms = 0; ms < minutes * 60_000; ms += SAMPLE_INTERVAL_MS) await clock.advance(SAMPLE_INTERVAL_MS);
+    return (await history.read({ kind: "group" })).groups;
+  };
+  expect(await afterMinutes(4)).toMatchObject({ groupCount: 1, sampledCount: 0, stalledCount: 0 });
+  expect(await afterMinutes(2)).toMatchObject({ sampledCount: 1, stalled: [{ name: "billing", value: 140_002 }] });
+  position += 1;
+  expect(await afterMinutes(0.5)).toMatchObject({ sampledCount: 1, stalledCount: 0 });
+}, 120_000);
+
+test("the time for which a group had nothing to commit does not count as stalled", () => {
+  const detector = new StallDetector();
+  const healthAt = (minutes: number, lag: number) => {
+    detector.add("billing", { atMs: minutes * 60_000, memberCount: 1, isLive: true, lag, positionSum: 7 });
+    return detector.healthOf("billing");
+  };
+  expect([healthAt(0, 0), healthAt(60, 0), healthAt(61, 5000), healthAt(65, 5000)]).toEqual(["fine", "fine", "fine", "stalled"]);
+  detector.keepOnly(new Set());
+  expect(healthAt(66, 5000)).toBe("unknown");
 });
