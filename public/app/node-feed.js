@@ -3,7 +3,7 @@
  * them and the token allows them. If the node does not respond, polling backs off and the last data is kept and marked as stale.
  */
 import { permissions } from "./auth/permissions.js";
-import { toTextMatchers, withFullScope } from "./auth/scope.js";
+import { isLimited, withFullScope } from "./auth/scope.js";
 import { session } from "./auth/session.js";
 import { backoffMs } from "./backoff.js";
 import { nodeNowMs } from "./node-clock.js";
@@ -91,8 +91,7 @@ export class NodeFeed {
 
   /** Whether the token covers only some streams. */
   get isLimited() {
-    const streams = toTextMatchers(this.identity?.scope.streams ?? []);
-    return streams.length > 0 && !streams.some(({ prefix }) => prefix === "" || prefix === "/");
+    return isLimited(this.identity?.scope);
   }
 
   async #poll(signal) {

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 
-const { explainHeader, readRange, readTerms } = await import(join(import.meta.dir, "../../public/app/search/terms.js"));
+const { explainHeader, explainKey, readRange, readTerms } = await import(join(import.meta.dir, "../../public/app/search/terms.js"));
 
 const NOW_MS = Date.parse("2030-01-31T12:00:00Z");
 const termsOf = (typed: object) => readTerms({ text: "", key: "", header: "", ...typed });
@@ -22,6 +22,13 @@ test.each([
 test("a colon that may be part of a header's name is explained", () => {
   expect(explainHeader("ce:type=order")).toContain("the header ce with the value type=order");
   expect(["", "src: web", "src=a:b", '"a:b":c'].map(explainHeader)).toEqual([null, null, null, null]);
+});
+
+test("quotes that may be part of a key or a header's value are explained, and the remedy finds them", () => {
+  expect(explainKey('"user-1"')).toEndWith('If the quotes are part of it, enter ""user-1"".');
+  expect(explainHeader('src: "web"')).toEndWith('enter ""web"".');
+  expect(termsOf({ key: '""user-1""', header: 'src: ""web""' })).toMatchObject({ key: '"user-1"', header: 'src="web"' });
+  expect(["", "user-1", '"a "', '""user-1""'].map(explainKey)).toEqual([null, null, null, null]);
 });
 
 test("double quotes keep spaces, and make a condition plain text", () => {

@@ -2,7 +2,7 @@
  * What this tab's token may do. The node lists the requests that it would refuse, so no permission is stated here: only which request
  * each action sends, and which streams the token covers. Without auth, nothing is refused.
  */
-import { formatMatcher, toTextMatchers } from "./scope.js";
+import { formatMatcher, isLimited, toTextMatchers } from "./scope.js";
 
 const STREAM = "/pico/{name}";
 const QUEUE = "/pico/_sys/queues/{queue}";
@@ -72,6 +72,11 @@ class Permissions {
   #refusedReads = [];
   /** Its prefixes are plain text. */
   #scope = null;
+  #isLimited = false;
+
+  get isLimited() {
+    return this.#isLimited;
+  }
 
   get areKnown() {
     return this.#refusals !== null;
@@ -80,6 +85,7 @@ class Permissions {
   /** Takes the response from `/admin/identity`. */
   learn({ scope, refusals = {} }) {
     this.#scope = { autoPrefixStreams: scope.autoPrefixStreams, streams: toTextMatchers(scope.streams) };
+    this.#isLimited = isLimited(scope);
     this.#refusals = refusals;
     this.#refusedReads = Object.entries(refusals).flatMap(([request, reason]) => {
       const [method, path] = request.split(" ");
@@ -89,6 +95,7 @@ class Permissions {
 
   forget() {
     this.#scope = null;
+    this.#isLimited = false;
     this.#refusals = null;
     this.#refusedReads = [];
   }

@@ -22,6 +22,12 @@ export function hasAbility({ groups }, { group, kind }) {
   return groups[group]?.[kind] === true;
 }
 
+/** Whether the scope covers only some streams, so that lists leave out the others. */
+export function isLimited(scope) {
+  const streams = toTextMatchers(scope?.streams ?? []);
+  return streams.length > 0 && !streams.some(({ prefix }) => prefix === "" || prefix === "/");
+}
+
 /** Whether the scope allows the operation on anything. */
 export function allows(scope, operation) {
   if (scope.streams.some(({ ops }) => ops?.includes(operation))) return true;

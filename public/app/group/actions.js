@@ -4,6 +4,7 @@ import { confirmByName, showToast } from "../dialogs.js";
 import { choiceRow, element, field, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { nodeNowMs } from "../node-clock.js";
+import { rememberPage } from "../pages/page-parts.js";
 import { makeTimeInput } from "../pages/record-controls.js";
 import { errorMessage } from "../requests.js";
 import { groupsHref } from "../routes.js";
@@ -31,7 +32,9 @@ export async function openResetDialog(name, group, unit, onDone) {
   const time = makeTimeInput();
   const offset = element("input", { type: "text", inputmode: "numeric", autocomplete: "off" });
   const fields = { time: field("From time", time, "The group continues with the first record from this local time on") };
+  const isStillOnPage = rememberPage();
   const names = unit === null ? await namesOf(name, group) : [];
+  if (!isStillOnPage()) return;
   const everything = element("option", { value: "" }, "All of the group's streams and topics");
   const scope = element(
     "select",
@@ -132,7 +135,9 @@ function makePreview(makePlan) {
 }
 
 export async function openDeleteGroupDialog(name, group, navigate) {
+  const isStillOnPage = rememberPage();
   const committed = await readOffsets(name).catch(() => null);
+  if (!isStillOnPage()) return;
   const offsets = committed === null ? "committed offsets" : formatNumberOf(Object.keys(committed).length, "committed offset");
   confirmByName({
     title: "Delete this group",

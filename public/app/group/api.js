@@ -4,8 +4,8 @@ import { encodeQuery } from "../routes.js";
 import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 
 /** Returns one page of names as `{ items, next? }`. */
-export async function listGroups({ prefix, cursor, limit, order, signal }) {
-  return (await sendForJson(`/pico/_groups${encodeQuery({ prefix, cursor, limit, order })}`, { signal })).value;
+export async function listGroups({ prefix, stream, cursor, limit, order, signal }) {
+  return (await sendForJson(`/pico/_groups${encodeQuery({ prefix, stream, cursor, limit, order })}`, { signal })).value;
 }
 
 /** Returns `{ state, generation, members, units }`, or null if the group does not exist. `stream` selects the units of one name. */

@@ -65,3 +65,9 @@ export function markTabs(tabs, links, shown) {
   }
   setState(tabs, shown);
 }
+
+/** Returns a function that says whether the present page is still shown. A dialog that loads something first must not open over another. */
+export function rememberPage() {
+  const heading = document.querySelector("main h1");
+  return () => heading.isConnected;
+}

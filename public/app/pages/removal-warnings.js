@@ -1,4 +1,5 @@
 /** What else is lost with a stream's records, and what stays. Each appears once it is known, and none holds up its dialog. */
+import { permissions } from "../auth/permissions.js";
 import { element, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { describeGroup, listGroups } from "../group/api.js";
@@ -9,10 +10,12 @@ import { errorMessage, isDenied } from "../requests.js";
 import { inspectStream } from "../streams-api.js";
 import { readConfig, readWrittenFiles } from "../topic/api.js";
 
-/** Only a queue knows its streams, and asking it loads it. The nodes keep this many loaded for their metrics anyway. */
+/**
+ * Any node knows a queue's source. But only the queue knows where else it writes, and asking it loads it. The nodes keep this many loaded
+ * for their metrics anyway.
+ */
 const QUEUES_MAX = 200;
-const NAMESAKES_MAX = 10;
-/** Only a group knows what it reads, too. The most used ones are asked. */
+/** Of the groups that read the stream, the most used ones are asked for their lag. */
 const GROUPS_MAX = 200;
 const NAMED_GROUPS_MAX = 5;
 
@@ -58,7 +61,7 @@ function forkWarning(name, ...further) {
 
 function groupWarning(name, effect) {
   return makeWarning("whether a group reads it", async () => {
-    const { items, next } = await listGroups({ order: "use", limit: GROUPS_MAX });
+    const { items, next } = await listGroups({ stream: name, order: "use", limit: GROUPS_MAX });
     const results = await mapLimited(items, async (group) => {
       const [{ value, reason }] = await Promise.allSettled([describeGroup(group, undefined, name)]);
       return reason === undefined ? { group, units: value?.units ?? [] } : null;
@@ -74,6 +77,7 @@ function groupWarning(name, effect) {
       unnamedCount > 0 && `It is also read by ${formatNumberOf(unnamedCount, "other group")}.`,
       readers.length > 0 && effect,
       !isComplete && `Only ${formatCount(checked.length)} of the groups could be checked.`,
+      permissions.isLimited && "Groups that your token does not cover were not checked.",
     ];
   });
 }
@@ -105,10 +109,10 @@ function warnOfQueues(name, sentencesFor) {
   return makeWarning("whether a queue uses it", async () => {
     const first = await listQueues({ limit: QUEUES_MAX });
     const isPartial = first.next !== undefined;
-    const namesakes = isPartial
-      ? (await listQueues({ prefix: name.slice(1).replace(/\/(?:dead|finished)$/, ""), limit: NAMESAKES_MAX })).items
-      : [];
-    const names = [...new Set([...namesakes, ...first.items])];
+    // A queue's finished jobs are usually beside its source.
+    const streams = isPartial ? [...new Set([name, name.replace(/(?<=.)\/finished$/, "")])] : [];
+    const likely = await Promise.all(streams.map((stream) => listQueues({ stream, limit: QUEUES_MAX })));
+    const names = [...new Set([...likely, first].flatMap(({ items }) => items))];
     const uses = await mapLimited(names, async (queue) => {
       const [{ value, reason }] = await Promise.allSettled([describeQueue(queue)]);
       if (reason !== undefined) return null;
@@ -116,7 +120,11 @@ function warnOfQueues(name, sentencesFor) {
     });
     const checked = uses.filter((use) => use !== null);
     const isComplete = !isPartial && checked.length === names.length;
-    return [...checked.flat(), !isComplete && `Only ${formatCount(checked.length)} of the queues could be checked for jobs in it.`];
+    return [
+      ...checked.flat(),
+      !isComplete && `Only ${formatCount(checked.length)} of the queues could be checked for jobs in it.`,
+      permissions.isLimited && "Queues that your token does not cover were not checked.",
+    ];
   });
 }
 
@@ -147,6 +155,8 @@ function makeWarning(subject, loadSentences) {
     setText(node, sentences.filter(Boolean).join(" "));
     node.hidden = node.textContent === "";
   };
-  loadSentences().then(show, (error) => show(isDenied(error) ? [] : [`Failed to check ${subject}: ${errorMessage(error)}`]));
+  const explain = (error) =>
+    isDenied(error) ? `Your token may not check ${subject}.` : `Failed to check ${subject}: ${errorMessage(error)}`;
+  loadSentences().then(show, (error) => show([explain(error)]));
   return node;
 }

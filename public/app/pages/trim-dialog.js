@@ -27,6 +27,11 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
     }
     effect.hidden = effect.textContent === "";
   };
+  const showHead = (current) => {
+    head = current;
+    setText(range, describeOffsets(head));
+    showEffect();
+  };
   const readOffsets = async () => {
     const segment = segmentOf();
     head = null;
@@ -34,9 +39,8 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
     showEffect();
     const [{ value = null, reason }] = await Promise.allSettled([headOfStream(name, segment)]);
     if (segmentOf() !== segment) return;
-    head = value;
-    setText(range, head === null ? errorMessage(reason) : describeOffsets(head));
-    showEffect();
+    if (value === null) setText(range, errorMessage(reason));
+    else showHead(value);
   };
   offset.addEventListener("input", showEffect);
   segmentField?.addEventListener("change", readOffsets);
@@ -52,7 +56,12 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
     isReady: () => offset.value.trim() !== "",
     submit: async () => {
       const segment = segmentOf();
-      const first = await trimWithinRecords(name, segment, typedCount(offset));
+      const wanted = typedCount(offset);
+      const shown = head;
+      const current = await headOfStream(name, segment);
+      if (segmentOf() === segment) showHead(current);
+      checkTrim(wanted, { shown, current });
+      const first = await trimStream(name, segment, wanted);
       showToast(`The first offset of ${isTopic ? `${noun} ${segment}` : name} is ${formatCount(first)}`);
       await stream.refreshAll();
     },
@@ -71,13 +80,18 @@ function describeTrim({ startOffset, nextOffset, isCompact, isThinned }, first) 
   return `This removes ${bound}${formatNumberOf(first - startOffset, "record")}, and keeps ${kept}.`;
 }
 
-/** The server takes an offset beyond the end for the end, so one digit too many would delete every record. */
-async function trimWithinRecords(name, segment, offset) {
-  const { nextOffset } = await headOfStream(name, segment);
-  if (offset > nextOffset) {
-    throw new Error(
-      `The offset ${formatCount(offset)} is beyond the end, so nothing was deleted. To delete all records, enter ${formatCount(nextOffset)}.`,
-    );
+function countRemoved({ startOffset, nextOffset }, first) {
+  return first > nextOffset ? 0 : Math.max(0, first - startOffset);
+}
+
+/** Throws if the trim would remove more than the dialog has said. `shown` is null if it has not read the offsets. */
+function checkTrim(first, { shown, current }) {
+  // The server takes an offset beyond the end for the end, so one digit too many would delete every record.
+  if (first > current.nextOffset) {
+    const remedy = `To delete all records, enter ${formatCount(current.nextOffset)}.`;
+    throw new Error(`The offset ${formatCount(first)} is beyond the end, so nothing was deleted. ${remedy}`);
   }
-  return trimStream(name, segment, offset);
+  if (countRemoved(current, first) > (shown === null ? 0 : countRemoved(shown, first))) {
+    throw new Error("This would remove more records than were shown, so nothing was deleted. Check the new count, and confirm again.");
+  }
 }

@@ -16,8 +16,8 @@ const WITHHELD_PER_REQUEST_MAX = 1000;
 const sources = new Map();
 
 /** Returns one page of names as `{ items, stored?, next? }`. */
-export async function listQueues({ prefix, search = "", stored, cursor, limit, signal }) {
-  return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, stored, cursor, limit }), { signal })).value;
+export async function listQueues({ prefix, search = "", stream, stored, cursor, limit, signal }) {
+  return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, stream, stored, cursor, limit }), { signal })).value;
 }
 
 /** Returns the settings and the counts, or null if the queue does not exist. */
@@ -34,7 +34,7 @@ export async function createQueue(name, settings) {
   return (await sendForJson(queuePath(name), request)).status === 201;
 }
 
-/** Returns `{ deletesSource, deletesDeadLetters, scheduleCount }`. */
+/** Returns `{ deletesSource, deletesDeadLetters, deletesOutputs, scheduleCount }`. */
 export async function previewDelete(name) {
   return (await sendForJson(`${queuePath(name)}/deletion`)).value;
 }

@@ -3,7 +3,7 @@ import { element, field, setText } from "../dom.js";
 import { nodeNowMs } from "../node-clock.js";
 import { parseRoute, streamHref } from "../routes.js";
 import { timeParameter } from "../streams-api.js";
-import { explainHeader, isCondition, parseTime, readRange, readTerms } from "./terms.js";
+import { explainHeader, explainKey, isCondition, parseTime, readRange, readTerms } from "./terms.js";
 
 /** A condition that lacks its first dot, or has `$` before it. It is searched as text, because logs have such text. */
 const BARE_CONDITION = /^(?:\$\.)?([\p{L}_@][\p{L}\p{N}_@.[\]-]*\s*(?:[!=<>]=|[=<>~])\s*[^\s=].*)/u;
@@ -101,11 +101,11 @@ export function makeFilterForm(filter, { isLive = false, onChange }) {
   if (!isLive)
     fields.push({ name: "since", label: "Since", ...makeTimeInput(since) }, { name: "until", label: "Until", ...makeTimeInput(until) });
   const conditionHint = makeConditionHint();
-  const headerHint = element("p", { class: "filter-hint", "aria-live": "polite" });
+  const termsHint = element("p", { class: "filter-hint", "aria-live": "polite" });
   const showHints = () => {
     conditionHint.show(filter.values.text);
-    setText(headerHint, explainHeader(filter.values.header) ?? "");
-    headerHint.hidden = headerHint.textContent === "";
+    setText(termsHint, [explainKey(filter.values.key), explainHeader(filter.values.header)].filter(Boolean).join(" "));
+    termsHint.hidden = termsHint.textContent === "";
   };
   const apply = (event) => {
     event.preventDefault();
@@ -124,7 +124,7 @@ export function makeFilterForm(filter, { isLive = false, onChange }) {
     element("button", { type: "submit", class: "primary" }, isLive ? "Apply" : "Search"),
     isLive ? [] : element("button", { type: "submit", onclick: () => form.reset() }, "Show all"),
     conditionHint.node,
-    headerHint,
+    termsHint,
   );
   showHints();
   return form;

@@ -35,11 +35,25 @@ function readHeader(typed) {
   return separator === undefined ? name : `${name}=${typedText({ value })}`;
 }
 
-/** Returns how a header is read if its colon may have been meant as part of the name, or else null. */
+/** Returns how a key is read if its quotes may have been meant as part of it, as in a key that is a JSON string, or else null. */
+export function explainKey(typed) {
+  return explainQuotes(typed, "key");
+}
+
+/** Returns how a header is read if its colon may have been meant as part of the name, or its quotes as part of the value, or else null. */
 export function explainHeader(typed) {
-  const [, name, separator, value] = HEADER.exec(typed);
-  if (separator !== ":" || !/^\S/.test(value) || name.startsWith('"')) return null;
-  return `This looks for the header ${name} with the value ${value}. Put a name that has a colon in double quotes.`;
+  const [, name, separator, value = ""] = HEADER.exec(typed);
+  if (separator !== ":" || !/^\S/.test(value) || name.startsWith('"')) return explainQuotes(value, "value");
+  const colon = `This looks for the header ${name} with the value ${typedText({ value })}. Put a name that has a colon in double quotes.`;
+  return [colon, explainQuotes(value, "value")].filter(Boolean).join(" ");
+}
+
+function explainQuotes(value, noun) {
+  const typed = value.trim();
+  const text = typedText({ value });
+  // Quotes around spaces, or around other quotes, are there on purpose.
+  if (text === typed || text === "" || typedText({ value: text }) !== text) return null;
+  return `This looks for the ${noun} ${text}, without quotes. If the quotes are part of it, enter "${typed}".`;
 }
 
 /** Returns the time of a link in Unix milliseconds, which it may also be given in, or NaN if it is none. */

@@ -1,13 +1,13 @@
 /** The search of a Records tab. Its progress and matches take the place of the pages of records. */
-import { showToast } from "../dialogs.js";
 import { choiceRow, element, ignoringRepeats, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { makeTrimNotice, removeTrimmedRows } from "../pages/trimmed-rows.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordHeadings, recordRow } from "../record-row.js";
 import { errorMessage } from "../requests.js";
-import { requestMatchesLink, searchPage } from "./api.js";
+import { searchPage } from "./api.js";
 import { makeFilterForm } from "./filter.js";
+import { makeSaveMatches, omissionItems } from "./save-matches.js";
 
 /** A search pauses after this many more matches. */
 const MATCHES_PER_RUN = 200;
@@ -58,11 +58,7 @@ async function showMatches(container, { name, segment, stream, filter, signal })
   const status = element("p", { class: "list-status search-status", role: "status" });
   const notes = element("ul", { class: "search-omissions", "aria-label": "What was not searched" });
   const trimNotice = makeTrimNotice();
-  const save = element(
-    "button",
-    { type: "button", onclick: ignoringRepeats(() => saveMatches(name, parameters, problem)) },
-    "Save all matches",
-  );
+  const save = makeSaveMatches({ name, parameters, lastPage: () => page, signal });
   const toggle = element("button", { type: "button", onclick: ignoringRepeats(() => (running === null ? run() : running.abort())) });
   const modes = choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
     mode = chosen;
@@ -70,7 +66,7 @@ async function showMatches(container, { name, segment, stream, filter, signal })
   });
   const headings = recordHeadings({ elastic: "segment:offset", partitioned: "partition:offset" }[head.topicKind]);
   const panel = element("div", { class: "panel table-panel", "data-topic": head.topicKind !== null }, headings, trimNotice.node, list);
-  container.append(element("div", { class: "view-bar" }, bar, toggle, status, save, modes), notes, problem, panel);
+  container.append(element("div", { class: "view-bar" }, bar, toggle, status, save.button, modes), save.status, notes, problem, panel);
 
   const showProgress = () => {
     const { searched, total, skipped, omissions, next } = page;
@@ -79,13 +75,13 @@ async function showMatches(container, { name, segment, stream, filter, signal })
     const isRangeEmpty = next === null && total === 0 && filter.values.since + filter.values.until !== "";
     const unread = skipped === 0 ? "" : `; ${formatCount(skipped)} could not be read`;
     const note = isRangeEmpty ? `; the ${stream.noun} has no record from that time` : unread;
-    notes.replaceChildren(...omissions.map(({ message }) => element("li", {}, message.replace(/^s/, "S"))));
+    notes.replaceChildren(...omissionItems(omissions));
     notes.hidden = omissions.length === 0;
     setText(status, next === "" ? state : `${state}: ${formatCount(list.children.length)} matching in ${scope}${note}`);
     setText(toggle, running === null ? "Continue" : "Stop");
     bar.value = next === null ? 1 : searched / Math.max(1, total);
     toggle.hidden = next === null;
-    save.hidden = list.children.length === 0;
+    save.button.hidden = list.children.length === 0;
     panel.hidden = list.children.length === 0 && trimNotice.node.hidden;
   };
   const run = async () => {
@@ -112,15 +108,4 @@ async function showMatches(container, { name, segment, stream, filter, signal })
     showProgress();
   }, signal);
   await run();
-}
-
-/** The node searches again from the start, so the file also has the matches that the page has not reached. */
-async function saveMatches(name, parameters, problem) {
-  setText(problem, "");
-  try {
-    element("a", { href: await requestMatchesLink(name, parameters), download: true }).click();
-    showToast("Saving all matches as JSON Lines. The browser's downloads show when the file is complete.");
-  } catch (error) {
-    setText(problem, `Failed to save the matches: ${errorMessage(error)}`);
-  }
 }

@@ -2,6 +2,7 @@
 import { permissions, REQUESTS } from "../auth/permissions.js";
 import { confirmByName, openDialog, STAY_OPEN, showToast } from "../dialogs.js";
 import { element } from "../dom.js";
+import { rememberPage } from "../pages/page-parts.js";
 import { trimWarnings } from "../pages/removal-warnings.js";
 import { errorMessage } from "../requests.js";
 import { changeConfig, readConfig } from "../topic/api.js";
@@ -11,7 +12,9 @@ import { removesRecords } from "./retention.js";
 
 /** `files` is the page's summary of files, which does not poll. */
 export async function openSettingsDialog(name, stream, files) {
+  const isStillOnPage = rememberPage();
   const [result] = await Promise.allSettled([Promise.all([readSettings(), readConfig(name)])]);
+  if (!isStillOnPage()) return;
   if (result.status === "rejected") return showToast(`Failed to load the settings: ${errorMessage(result.reason)}`);
   const [settings, config] = result.value;
   // An elastic topic has a scaling policy in place of a number of partitions.

@@ -2,22 +2,24 @@
 import { confirmByName, showToast } from "../../dialogs.js";
 import { checkboxRow, element, setText } from "../../dom.js";
 import { formatNumberOf } from "../../format.js";
+import { rememberPage } from "../../pages/page-parts.js";
 import { exportWarning, feedingQueueWarning } from "../../pages/removal-warnings.js";
 import { errorMessage } from "../../requests.js";
 import { queuesHref } from "../../routes.js";
 import { deleteQueue, describeQueue, previewDelete } from "../api.js";
 import { WORKFLOW_TEXT } from "./what-stays.js";
 
-const NOTHING_DELETED = { deletesSource: false, deletesDeadLetters: false };
+const NOTHING_DELETED = { deletesSource: false, deletesDeadLetters: false, deletesOutputs: false };
 
 export async function openDeleteDialog(name, queue, navigate) {
   const { source, trim, ready, leased, delayed, dead, createdAtMs } = queue;
-  const page = location.hash;
+  const isStillOnPage = rememberPage();
   // A queue that is damaged has no preview, and can be deleted all the same.
   const [{ value: preview, reason }] = await Promise.allSettled([previewDelete(name)]);
-  if (location.hash !== page) return;
-  const mayDeleteSource = preview?.deletesSource ?? trim;
-  const keepSource = element("input", { type: "checkbox", checked: !mayDeleteSource, onchange: () => showFate() });
+  if (!isStillOnPage()) return;
+  const mayDeleteStreams = preview?.deletesOutputs ?? trim;
+  // If the preview says that the streams stay, the request insists on it, because another queue of this source may be deleted meanwhile.
+  const keepSource = element("input", { type: "checkbox", checked: !mayDeleteStreams, onchange: () => showFate() });
   const removed = element("p");
   const kept = element("p");
   const showFate = () => {
@@ -31,15 +33,14 @@ export async function openDeleteDialog(name, queue, navigate) {
   const unfinished = ready + leased + delayed;
   const schedules = preview === undefined ? "any schedules" : formatNumberOf(preview.scheduleCount, "schedule");
   const counts = `It has ${formatNumberOf(unfinished, "unfinished job")} and ${formatNumberOf(dead, "dead letter")}.`;
-  const sourceFields = mayDeleteSource
-    ? [feedingQueueWarning(queue), exportWarning(source), checkboxRow(keepSource, "Keep the source and the dead letters")]
-    : [];
+  const sourceWarnings = (preview?.deletesSource ?? trim) ? [feedingQueueWarning(queue), exportWarning(source)] : [];
+  const choice = mayDeleteStreams && checkboxRow(keepSource, "Keep the source and the dead letters");
   confirmByName({
     title: "Delete this queue",
     name,
     noun: "queue",
     consequence: `The queue is permanently deleted, with ${schedules}. ${counts}`,
-    fields: [unfinished > 0 && element("p", {}, WORKFLOW_TEXT), removed, kept, ...sourceFields],
+    fields: [unfinished > 0 && element("p", {}, WORKFLOW_TEXT), removed, kept, ...sourceWarnings, choice],
     submitLabel: "Delete permanently",
     submit: async () => {
       // After a lost response, a worker may have created the queue again before the user repeats this.
@@ -54,8 +55,12 @@ export async function openDeleteDialog(name, queue, navigate) {
   });
 }
 
-function describeRemoved({ source, deadLetters }, { deletesSource, deletesDeadLetters }) {
-  if (!deletesSource) return "";
+function describeRemoved({ source, deadLetters }, { deletesSource, deletesDeadLetters, deletesOutputs }) {
+  if (!deletesOutputs) return "";
+  if (!deletesSource) {
+    const letters = deletesDeadLetters ? `, and so is ${deadLetters}, with the dead letters` : "";
+    return `Its source ${source} is gone already. The outputs of its jobs are deleted${letters}.`;
+  }
   const letters = deletesDeadLetters ? ` So is ${deadLetters}, with the dead letters.` : "";
   return `Its source ${source} is deleted too, with the jobs and their outputs.${letters}`;
 }
@@ -68,7 +73,7 @@ function describeUnknown({ source, deadLetters }, failure) {
 /** `fate` is undefined if it is not known which streams are deleted. */
 function describeKept({ source, deadLetters, dead, finishedJobs }, fate) {
   const sentences = [
-    fate?.deletesSource === false && `Its source ${source} stays, with the records of the jobs.`,
+    fate?.deletesOutputs === false && `Its source ${source} stays, with the records of the jobs and their outputs.`,
     fate?.deletesDeadLetters === false && dead > 0 && `The dead letters stay in ${deadLetters}.`,
     finishedJobs &&
       `The finished jobs stay in ${finishedJobs}, with their bodies and results. ` +

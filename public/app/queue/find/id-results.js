@@ -51,23 +51,25 @@ function titleOf(search) {
 }
 
 function matchItem(id, match) {
-  const { queue, state, outcome } = match;
+  const { queue, state, outcome, isInDoubt } = match;
   return element(
     "li",
     {},
     element("a", { class: "stream-name mono", href: hrefOfMatch(id, match) }, queue),
     " ",
-    element("span", { class: "tag", "data-state": state === "dead" ? "bad" : null }, TABS[state].label),
+    isInDoubt
+      ? element("span", { class: "tag", "data-state": "warn" }, "In doubt")
+      : element("span", { class: "tag", "data-state": state === "dead" ? "bad" : null }, TABS[state].label),
     outcome !== undefined && ` ${outcome}`,
   );
 }
 
-function coverageOf({ searchedCount, neverUsedCount, forgetfulCount, isCut }) {
+function coverageOf({ searchedCount, unused, forgetfulCount, isCut }) {
   return [
     `Searched ${formatNumberOf(searchedCount, "queue")}.`,
     forgetfulCount > 0 &&
       `Finished jobs are not kept in ${formatCount(forgetfulCount)} of them, so one that ended a while ago is not found there.`,
-    neverUsedCount > 0 && `Skipped ${formatNumberOf(neverUsedCount, "queue")} that never had a job.`,
+    unused.length > 0 && `Skipped ${formatNumberOf(unused.length, "queue")} that never had a job.`,
     isCut && `Only the first ${formatCount(LISTED_NAMES_MAX)} names are included, so enter a part of the queue's name.`,
   ].filter(Boolean);
 }

@@ -4,7 +4,7 @@ import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import { type GroupService, groupStreamName } from "../../../services/groups/core/group-service.ts";
+import { type GroupFilter, type GroupService, groupStreamName, type KnownStreams } from "../../../services/groups/core/group-service.ts";
 import { GroupAccess, type GroupAction } from "../../../services/groups/group-access.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
@@ -114,6 +114,7 @@ const list = route({
   description: "Returns one page of the groups that the token may describe. Any node can respond.",
   query: {
     prefix: { description: "Only names that start with this.", schema: t.String() },
+    stream: { description: "Leaves out the groups that are known not to read this stream or topic.", schema: t.String() },
     order: {
       description:
         "`use` puts the live groups first, and last those that were used only briefly or long ago. A group whose use changes between two pages may be repeated or missed.",
@@ -123,15 +124,23 @@ const list = route({
   },
   responses: { ...ANY_NODE, 200: { description: "A page", schema: GroupList, example: { items: ["workers"] } } },
   async handle({ context, exchange: { grant }, query }) {
-    const { prefix: given = "", order, ...paging } = query();
+    const { prefix: given = "", stream, order, ...paging } = query();
     const { after, limit } = readListPage(paging);
     const access = new GroupAccess(grant);
-    if (order === "use") return listByUse(context.groups, access, given, readRank(after), limit);
-    const page = await context.groups.list(access.listFilter(given), after === null ? null : (grant?.resolve(after) ?? after), limit);
+    const filter =
+      stream === undefined ? access.listFilter(given) : onlyReadersOf(grant?.resolve(stream) ?? stream, access.listFilter(given));
+    if (order === "use") return listByUse(context.groups, access, filter, readRank(after), limit);
+    const page = await context.groups.list(filter, after === null ? null : (grant?.resolve(after) ?? after), limit);
     const names = page.groups.map((name) => access.listedName(name));
     return listDocument(names, page.hasMore);
   },
 });
+
+function onlyReadersOf(stream: string, { prefix, accepts }: GroupFilter): GroupFilter {
+  const mayRead = ({ names, othersPrefix }: KnownStreams): boolean =>
+    names.includes(stream) || (othersPrefix !== null && stream.startsWith(othersPrefix));
+  return { prefix, accepts: (group, streams) => mayRead(streams) && (accepts?.(group, streams) ?? true) };
+}
 
 /** A cursor in the order of use is the number of groups on the earlier pages. */
 function readRank(after: string | null): number {
@@ -140,8 +149,8 @@ function readRank(after: string | null): number {
   throw invalidField("parameter", "cursor", "the next field of the previous response with order=use", encodeCursor(after));
 }
 
-async function listByUse(groups: GroupService, access: GroupAccess, given: string, from: number, limit: number) {
-  const { live, idle } = await groups.byUse(access.listFilter(given));
+async function listByUse(groups: GroupService, access: GroupAccess, filter: GroupFilter, from: number, limit: number) {
+  const { live, idle } = await groups.byUse(filter);
   const listed = [...live, ...idle];
   const to = from + limit;
   const items = listed.slice(from, to).map((name) => access.listedName(name));

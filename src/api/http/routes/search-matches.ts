@@ -6,9 +6,10 @@ import { Type as t } from "@sinclair/typebox";
 import { attachmentOf } from "../../../domain/file-name.ts";
 import type { Release } from "../../../domain/memory/response-budget.ts";
 import { sleep } from "../../../lib/clock.ts";
-import { unavailable } from "../../../lib/errors.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { MatchLines } from "../../../services/export/match-lines.ts";
 import type { SearchRequest } from "../../../services/search/search.ts";
+import { OneOf } from "../../../wire/schemas/parts.ts";
 import { onStream } from "../access/permissions.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
 import { breakOff } from "../server/broken-body.ts";
@@ -47,14 +48,22 @@ const download = route({
   traffic: "read",
   summary: "Download the matches of a search",
   description: "Searches to the end, and streams the matches as JSON Lines. Any failure cuts the connection.",
-  query: SEARCH_QUERY,
+  query: {
+    ...SEARCH_QUERY,
+    partial: {
+      description: "`true` leaves out the records that cannot be searched. Otherwise they are a failure.",
+      schema: OneOf(["true"], "Whether the file may be partial"),
+    },
+  },
   responses: { 200: { description: "The matches, as an attachment", contents: ANY_CONTENT }, 404: NOT_FOUND },
   async handle(call) {
     const { protocol, exchange, params } = call;
-    const body = await streamMatches(call, await readSearchRequest(call, call.query()));
+    const { partial, ...query } = call.query();
+    const mayOmit = partial === "true";
+    const body = await streamMatches(call, await readSearchRequest(call, query), { mayOmit });
     return protocol.respond(exchange, 200, body, {
       "content-type": "application/jsonl",
-      "content-disposition": attachmentOf(`${params.name.slice(1).replaceAll("/", ".")}-matches.jsonl`),
+      "content-disposition": attachmentOf(`${params.name.slice(1).replaceAll("/", ".")}-${mayOmit ? "partial-" : ""}matches.jsonl`),
       "content-security-policy": "sandbox",
       "cache-control": NO_STORE,
     });
@@ -70,6 +79,7 @@ export const MATCHES_ROUTES: RouteFamily = { ...FAMILY, routes: [link, download]
 async function streamMatches(
   { context, exchange, params: { name } }: Call<{ readonly name: string }>,
   request: SearchRequest,
+  { mayOmit }: { readonly mayOmit: boolean },
 ): Promise<ReadableStream<Uint8Array>> {
   const { grant } = exchange;
   const { signal } = exchange.request;
@@ -84,6 +94,10 @@ async function streamMatches(
     signal.throwIfAborted();
     grant?.checkValid();
     const found = await context.search.find(name, { ...request, cursor: from }, grant?.account, signal);
+    const [omission] = found.progress.omissions;
+    if (omission !== undefined && !mayOmit) {
+      throw new PicoError("conflict", `the file may lack matches, which needs partial=true: ${omission.message}`);
+    }
     await found.decoder.load(found.matches.map(({ record }) => record));
     cursor = found.progress.next;
     return context.work.run("page", lines.encode(found));

@@ -75,6 +75,17 @@ test("an invalid search gets its status, and one without matches an empty file",
   expect(await ok(null, `${url()}/_sys/matches/quiet?key=a`)).toBe("");
 });
 
+test("a file lacks records that cannot be searched only on request, and its name then says so", async () => {
+  await succeed("create /mixed");
+  await appendTo(`${url()}/mixed`, [{ body: '{"a":1}' }, { body: '{"a":1}' }, { body: "not JSON" }]);
+  const link = `${url()}/_sys/matches/mixed?where=.a=1`;
+  expect(await statusOf(null, link)).toBe(409);
+  await expect(fetch(`${link}&count=1`).then((response) => response.text())).rejects.toThrow();
+  const response = await fetch(`${link}&count=1&partial=true`);
+  expect(response.headers.get("content-disposition")).toStartWith('attachment; filename="mixed-partial-matches.jsonl"');
+  expect(linesOf(await response.text())).toHaveLength(2);
+});
+
 test("a link opens only the matches of its own stream, and a match names its payload", async () => {
   await using node = await MemoryNode.start({ auth: AUTH });
   for (const name of ["/team/a", "/team/b", "/other"]) await ok(ROOT, node.pico + name, { method: "PUT", body: "first" });
