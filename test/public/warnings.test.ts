@@ -1,5 +1,5 @@
 /** When the dashboard says that a queue has no worker, and which changes of settings it asks about. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app", path));
@@ -27,15 +27,16 @@ test.each([
 });
 
 test.each([
-  [{ retentionMs: null }, { retentionMs: 5 }, /deleted/],
-  [{ retentionBytes: 9 }, { retentionBytes: 5 }, /deleted/],
+  [{ retentionMs: null }, { retentionMs: 5 }, /removes 4 of its 10 records/],
+  [{ retentionBytes: 9 }, { retentionBytes: 5 }, /removes 4 of its 10 records/],
   [{ retentionMs: 5 }, { retentionMs: 9 }, /^$/],
   [{ retentionMs: 5 }, { retentionMs: null }, /^$/],
-  [{ compact: false }, { compact: true }, /deleted/],
-  [{ compact: true, compactMinLagMs: 9 }, { compactMinLagMs: 0 }, /deleted/],
-  [{ compact: true, compactRetention: "ignore", retentionMs: 5 }, { compact: false }, /deleted/],
+  [{ compact: false }, { compact: true }, /Of its 10 records, compaction keeps only/],
+  [{ compact: true, compactMinLagMs: 9 }, { compactMinLagMs: 0 }, /Of its 10 records, compaction keeps only/],
+  [{ compact: true, compactRetention: "ignore", retentionMs: 5 }, { compact: false }, /removes 4 of its 10 records/],
   [{ partitions: 1 }, { partitions: 2 }, /keys move/],
   [{ protected: true }, { protected: false }, /protection/],
-])("the consequences of changing %j to %j match %p", (before, changes, expected) => {
-  expect(consequencesOf(before, { ...before, ...changes }).join(" ")).toMatch(expected);
+])("the consequences of changing %j to %j match %p", async (before, changes, expected) => {
+  using _ = spyOn(globalThis, "fetch").mockImplementation(async () => Response.json({ records: 10, trimmedRecords: 4 }));
+  expect((await consequencesOf("/orders", before, { ...before, ...changes })).join(" ")).toMatch(expected);
 });

@@ -3,8 +3,6 @@
 /** For the settings whose descriptions make no sense beside a field. */
 const HINTS = {
   partitions: "It can only grow. More than 1 makes a stream a topic, and most keys then move to another partition",
-  retentionMs: "Records older than this are trimmed. 0 keeps nothing",
-  retentionBytes: "All but the newest records of this size are trimmed, in each partition or segment. 0 keeps nothing",
   compactRetention: "Whether retention also trims a compacted stream. It does unless you choose ignore",
   schemaContext: "The registry's context that has the schemas, or . for its default context. If this is empty, the server looks for it",
   avroBytes: "Whether a key or body that is only Avro bytes or a decimal has its length first. If not set, one that may is not decoded",

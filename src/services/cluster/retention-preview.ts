@@ -57,12 +57,12 @@ export class RetentionPreview {
     return total;
   }
 
-  async #countHere(entry: StreamEntry, retention: Retention): Promise<SegmentEffect> {
+  async #countHere(entry: StreamEntry, { ms, bytes }: Retention): Promise<SegmentEffect> {
     const { engine, metadata, streams } = this.deps;
     const { nextOffset: end } = await streams.head(entry.name);
-    const cutoffMs = retention.ms === null ? null : metadata.databaseTimeAgoMs(retention.ms);
-    const { startOffset, bytesLeft } = await findTrimPoint(engine, { entry, retention, end, cutoffMs });
-    const usedBytes = (retention.bytes ?? 0) - (bytesLeft ?? 0);
+    const cutoffMs = ms === null ? null : metadata.databaseTimeAgoMs(ms);
+    const { startOffset, bytesLeft } = await findTrimPoint(engine, { entry, retention: { ms, bytes }, end, cutoffMs });
+    const usedBytes = (bytes ?? 0) - (bytesLeft ?? 0);
     return { records: end - entry.startOffset, trimmedRecords: startOffset - entry.startOffset, usedBytes };
   }
 }
