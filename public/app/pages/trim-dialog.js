@@ -18,6 +18,7 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
   const range = element("span");
   const effect = element("p", { class: "trim-effect", role: "status" });
   let head = null;
+  let isReading = false;
   const showEffect = () => {
     try {
       const first = typedCount(offset);
@@ -32,15 +33,22 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
     setText(range, describeOffsets(head));
     showEffect();
   };
+  const setReading = (value) => {
+    isReading = value;
+    // The dialog checks whether it is ready after each input.
+    effect.dispatchEvent(new Event("input", { bubbles: true }));
+  };
   const readOffsets = async () => {
     const segment = segmentOf();
     head = null;
+    setReading(true);
     setText(range, "Reading its offsets…");
     showEffect();
     const [{ value = null, reason }] = await Promise.allSettled([headOfStream(name, segment)]);
     if (segmentOf() !== segment) return;
     if (value === null) setText(range, errorMessage(reason));
     else showHead(value);
+    setReading(false);
   };
   offset.addEventListener("input", showEffect);
   segmentField?.addEventListener("change", readOffsets);
@@ -53,7 +61,7 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
     consequence: `The records before this offset are removed from the ${noun}, which cannot be undone.`,
     fields: [segmentField, field("First offset to keep", offset, range), effect, ...trimWarnings(name, { isTopic })],
     submitLabel: "Trim permanently",
-    isReady: () => offset.value.trim() !== "",
+    isReady: () => !isReading && offset.value.trim() !== "",
     submit: async () => {
       const segment = segmentOf();
       const wanted = typedCount(offset);
