@@ -116,7 +116,18 @@ def test_a_rejected_record_fails_only_its_own_call(backlog):
     backlog.proxy.rule = lambda request: respond(413) if "two" in request.body else PASS
     one, two, three = backlog.run(TEXTS)
     assert (one, two.code, two.outcome_unknown, three) == (1, "payload_too_large", False, 2)
-    assert backlog.record_counts == [1, 3, 1, 1, 1]
+    assert backlog.record_counts == [1, 3, 1, 2, 1, 1]
+
+
+def test_a_rejected_record_leaves_a_long_backlog_in_order(backlog, monkeypatch):
+    monkeypatch.setattr(_waiting_appends, "BACKLOG_TURNS_MAX", 4)
+    backlog.proxy.rule = lambda request: respond(413) if "two" in request.body else PASS
+    texts = [str(number) for number in range(31)]
+    rejected, *seqs = backlog.run(["two", *texts])
+    assert rejected.code == "payload_too_large"
+    assert seqs == list(range(1, 32))
+    assert backlog.stored() == texts
+    assert backlog.record_counts == [1, 32, 16, 8, 4, 2, 1, 1, 2, 4, 8, 16]
 
 
 def test_a_batch_that_may_be_stored_is_not_split(backlog):
@@ -175,12 +186,14 @@ def test_each_call_of_a_batch_has_its_own_deadline(backlog, monkeypatch):
     assert backlog.stored() == []
 
 
-def test_appends_go_alone_if_no_thread_can_start(backlog, monkeypatch):
+def test_appends_keep_their_order_if_no_thread_can_start(backlog, monkeypatch):
     def refuse(task):
         raise RuntimeError("can't start new thread")
 
     monkeypatch.setattr(_combined_appends, "start_in_thread", refuse)
-    assert backlog.run(TEXTS) == [1, 2, 3]
+    monkeypatch.setattr(_waiting_appends, "BACKLOG_TURNS_MAX", 4)
+    assert backlog.run([str(number) for number in range(30)]) == list(range(1, 31))
+    assert backlog.record_counts == [1, 30]
 
 
 def test_callers_that_may_have_different_tokens_share_no_request(backlog, name):

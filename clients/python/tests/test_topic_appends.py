@@ -3,6 +3,7 @@
 import asyncio
 import json
 import threading
+import time
 
 import pytest
 
@@ -87,6 +88,18 @@ def test_appends_that_begin_together_share_a_request_and_get_their_own_positions
     assert len(appends_through(proxy)) == 1
     assert stored(topic) == by_user(values)
     assert dict(enumerate(seqs)) == {json.loads(record.text)["number"]: record.seq for record in topic.read()}
+
+
+@pytest.mark.parametrize("rejected", [{0}, {1}, {5, 6, 59}], ids=["first", "second", "several"])
+def test_rejected_appends_leave_the_others_of_a_burst_in_order(topic, rejected):
+    async def main():
+        times = [time.time() + (7200 if number in rejected else 0) for number in range(60)]
+        calls = (topic.append_async(number, key="k", event_time=at) for number, at in enumerate(times))
+        return await asyncio.gather(*calls, return_exceptions=True)
+
+    outcomes = dict(enumerate(asyncio.run(main())))
+    assert [outcomes.pop(number).outcome_unknown for number in rejected] == [False] * len(rejected)
+    assert [(int(record.text), record.seq) for record in topic.read()] == list(outcomes.items())
 
 
 def test_a_shared_request_whose_response_is_lost_is_stored_once(topic, proxy):

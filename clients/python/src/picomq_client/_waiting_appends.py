@@ -156,9 +156,7 @@ class WaitingAppends:
         if (batch := self._combine_with_backlog(call)) is not None:
             batch.start(send_batch)
         if call.batch is not None:
-            if part.wait():
-                return part.first_seq
-            self._requeue(call)
+            return part.wait()
         return first_seq_of(store(records, lambda attempt: self._repeat_until(part.deadline, attempt), None))
 
     def repeat(self, attempt: Callable[[], T]) -> T:
