@@ -73,6 +73,40 @@ def test_append_many_stores_nothing_if_a_later_event_time_is_in_the_future(node,
     assert len(texts(stream.read())) == 1500
 
 
+def test_append_many_reads_each_value_before_a_generator_changes_it(stream):
+    def rows():
+        row = {}
+        for number in range(3):
+            row["n"] = number
+            yield row
+
+    stream.append_many(rows(), key=lambda row: str(row["n"]), event_time=lambda row: 1_700_000_000 + row["n"], create=True)
+    stored = [(record.text, record.key, record.event_time) for record in stream.read()]
+    assert stored == [(f'{{"n":{number}}}', str(number), 1_700_000_000 + number) for number in range(3)]
+
+
+def test_erase_reads_each_key_before_a_generator_changes_it(stream):
+    def keys():
+        key = bytearray()
+        for text in (b"a", b"b"):
+            key[:] = text
+            yield key
+
+    stream.append_many(["a", "b", "c"], key=str, create=True)
+    stream.erase(keys(), until="unreadable")
+    assert texts(stream.read()) == ["c"]
+
+
+def test_append_many_reports_that_requests_before_a_rejected_one_are_stored(start_proxy, name):
+    proxy = start_proxy()
+    proxy.rule = lambda request: respond(413) if "large" in request.body else PASS
+    stream = Client(proxy.url).stream(name)
+    with pytest.raises(PicoError) as caught:
+        stream.append_many([*["small"] * 1000, "large"], create=True)
+    assert caught.value.outcome_unknown
+    assert texts(stream.read()) == ["small"] * 1000
+
+
 def test_records_come_back_as_they_were_appended(stream):
     before = time.time()
     assert stream.append("line\u2028break\x85", create=True, key="k", headers={"lang": "é"}) == 0

@@ -154,12 +154,13 @@ def _erase_path(name: str) -> str:
 def _encode_keys(keys: ErasedKeys) -> list[str]:
     """Text and bytes are iterable too, but each is one key."""
     is_one_key = isinstance(resolve_text(keys), str | Binary)
-    items = [keys] if is_one_key else list(checked_items("erase", keys))
-    if not items:
+    items = [keys] if is_one_key else checked_items("erase", keys)
+    encoded = [_encode_key(resolve_text(key), index) for index, key in enumerate(items)]
+    if not encoded:
         raise ValueError("there is no key to erase; pass at least one")
-    if len(items) > KEYS_MAX:
-        raise ValueError(f"there are {len(items)} keys, the limit is {KEYS_MAX}; erase them in several calls")
-    return [_encode_key(resolve_text(key), index) for index, key in enumerate(items)]
+    if len(encoded) > KEYS_MAX:
+        raise ValueError(f"there are {len(encoded)} keys, the limit is {KEYS_MAX}; erase them in several calls")
+    return encoded
 
 
 def _encode_key(key: object, index: int) -> str:

@@ -79,7 +79,8 @@ class SendingMethods(QueueBase, Generic[Body]):
         """Sends a job for each value, up to 1,000 in a request, and returns their references in order.
 
         The options apply to every job. To give a job options of its own, such as an `id`, pass a `NewJob` in place of its value. If any
-        value is invalid, or has a priority that the queue refuses, none is sent.
+        value cannot be encoded, has an invalid option, or has a priority that the queue refuses, none is sent. The server checks the rest
+        request by request, such as a job's size. Earlier requests stay stored.
 
         Raises:
             PicoError: Its `refs` has the references of the first jobs, which are stored. Its `outcome_unknown` says whether some of the
