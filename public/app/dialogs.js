@@ -1,5 +1,5 @@
 /** Dialogs and toasts. Escape closes a dialog and restores the previous focus. */
-import { element, field, uniqueId } from "./dom.js";
+import { element, field, setText, uniqueId } from "./dom.js";
 import { FormChanges } from "./form-changes.js";
 import { errorMessage } from "./requests.js";
 
@@ -14,6 +14,23 @@ export function showToast(text) {
   container.append(toast);
   while (container.children.length > TOASTS_MAX) container.firstElementChild.remove();
   setTimeout(() => toast.remove(), TOAST_MS);
+}
+
+/** The latest check of each node that is passed to `holdDialogFor`. */
+const checks = new WeakMap();
+
+/**
+ * For a part of a dialog that shows consequences once they have loaded. Until `check` settles, the dialog says that it is checking, and
+ * cannot be confirmed. `check` must show its own failure.
+ */
+export function holdDialogFor(node, check) {
+  const setChecking = (isChecking) => {
+    node.toggleAttribute("data-checking", isChecking);
+    node.dispatchEvent(new Event("checkchange", { bubbles: true }));
+  };
+  checks.set(node, check);
+  setChecking(true);
+  return check.finally(() => checks.get(node) === check && setChecking(false));
 }
 
 /**
@@ -36,7 +53,9 @@ export function openDialog(options) {
   // Jobs can be cancelled, so next to a button that destroys something, "Cancel" could mean either.
   const cancel = element("button", { type: "button", onclick: () => dialog.close() }, isDanger ? "Go back" : "Cancel");
   const heading = element("h2", { id: titleId, class: "dialog-title" }, title);
-  const foot = element("div", { class: "dialog-foot" }, problem, element("div", { class: "dialog-actions" }, hasCancel && cancel, action));
+  const checking = element("p", { role: "status" });
+  const actions = element("div", { class: "dialog-actions" }, hasCancel && cancel, action);
+  const foot = element("div", { class: "dialog-foot" }, checking, problem, actions);
   const form = element("form", { method: "dialog" }, heading, content, foot);
   const dialog = element("dialog", { "aria-labelledby": titleId }, form);
   const changes = new FormChanges(form, [title, subject]);
@@ -45,8 +64,12 @@ export function openDialog(options) {
   /** Whether the user has typed something. */
   let hasDraft = false;
   const updateButton = () => {
-    action.disabled = isSending || !isReady(state);
+    const isChecking = form.querySelector("[data-checking]") !== null;
+    setText(checking, isChecking ? "Checking what this affects…" : "");
+    checking.hidden = !isChecking;
+    action.disabled = isSending || isChecking || !isReady(state);
   };
+  form.addEventListener("checkchange", updateButton);
   form.addEventListener("input", () => {
     hasDraft = changes.isChanged();
     updateButton();

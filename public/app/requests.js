@@ -117,6 +117,7 @@ function defaultMessage(status) {
   if (status === 404) return "not found";
   if (status === 431)
     return "the request's headers are too large for the node or a proxy; if the token is a provider's, set that up to send fewer roles";
+  if (status === 503) return "the node that has the data is down or not ready";
   return `the node returned status ${status} with no message`;
 }
 

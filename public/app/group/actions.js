@@ -6,7 +6,7 @@ import { formatCount, formatNumberOf } from "../format.js";
 import { nodeNowMs } from "../node-clock.js";
 import { rememberPage } from "../pages/page-parts.js";
 import { makeTimeInput } from "../pages/record-controls.js";
-import { errorMessage } from "../requests.js";
+import { errorMessage, RequestError, UnreachableError } from "../requests.js";
 import { groupsHref } from "../routes.js";
 import { typedCount } from "../typed-values.js";
 import { commitOffsets, deleteGroup, describeGroup, readOffsets } from "./api.js";
@@ -26,6 +26,7 @@ const MEANINGS = {
 const FUTURE_NOTE = "That time is in the future, so the group moves to the present end, and reads all that is appended from now on.";
 /** Counting takes requests for each partition, so it waits until the user pauses. */
 const COUNT_DELAY_MS = 200;
+const RECOUNT_DELAY_MS = 2000;
 
 /** Resets one of the group's `units`, or if that is null, whole streams and topics. */
 export async function openResetDialog(name, group, unit, onDone) {
@@ -115,7 +116,8 @@ function makePreview(makePlan) {
     const [{ value: plan = null, reason }] = await Promise.allSettled([makePlan(signal)]);
     if (signal.aborted) return;
     preview.plan = plan;
-    setText(node, plan === null ? errorMessage(reason) : `${plan.effect} ${plan.note}`.trim());
+    if (isOutage(reason)) timer = setTimeout(count, RECOUNT_DELAY_MS, signal);
+    setText(node, plan === null ? describeFailure(reason) : `${plan.effect} ${plan.note}`.trim());
     // The dialog checks whether it is ready after each input.
     node.dispatchEvent(new Event("input", { bubbles: true }));
   };
@@ -132,6 +134,14 @@ function makePreview(makePlan) {
   };
   const preview = { node, plan: null, update, stop };
   return preview;
+}
+
+function isOutage(error) {
+  return error instanceof UnreachableError || (error instanceof RequestError && error.status >= 500);
+}
+
+function describeFailure(error) {
+  return isOutage(error) ? `The records cannot be counted now: ${errorMessage(error)}. Trying again…` : errorMessage(error);
 }
 
 export async function openDeleteGroupDialog(name, group, navigate) {

@@ -11,7 +11,8 @@ const TILES = [
     "Dead letters",
     (jobs) => ({
       value: countOf(jobs, "dead"),
-      note: jobs.sampledCount < jobs.queueCount ? scopeOf(jobs) : `and ${countOf(jobs, "succeeded")} succeeded`,
+      note:
+        jobs.sampledCount < jobs.queueCount ? scopeOf(jobs) : `${scopeOf(jobs)}; ${formatNumberOf(jobs.succeeded, "other job")} succeeded`,
       state: jobs.dead > 0 ? "warn" : "quiet",
     }),
   ],

@@ -11,7 +11,7 @@ const CALLER_HIDDEN = "Seeing who has acted needs the operation list_tokens for 
 
 export function makeRecentActs(signal, allClear) {
   const body = element("tbody");
-  const panel = tablePanel("Recent acts", ["When", "Act", "Name", "Details", "Token", "Client"], body);
+  const panel = tablePanel("Recent acts", ["When", "Act", "Name", "Details", "Token", "Client"], body, "card-table");
   const toggle = element("button", { type: "button", hidden: true });
   const note = element("p", { class: "subline" });
   const footer = element("div", { class: "panel-action", hidden: true }, toggle, note);
@@ -100,8 +100,8 @@ function row([shown, moment]) {
       tags.flatMap((tag) => [" ", element("span", { class: "tag" }, tag)]),
     ),
     element("th", { scope: "row", class: "mono wrap" }, name),
-    element("td", { class: "wrap" }, details.join("; ") || NO_VALUE),
-    element("td", { class: "mono wrap" }, callerOf(shown)),
-    element("td", {}, `${address ?? NO_VALUE} (${protocol.replaceAll("_", " ")})`),
+    element("td", { class: "wrap", "data-label": "Details" }, details.join("; ") || NO_VALUE),
+    element("td", { class: "mono wrap", "data-label": "Token" }, callerOf(shown)),
+    element("td", { "data-label": "Client" }, `${address ?? NO_VALUE} (${protocol.replaceAll("_", " ")})`),
   );
 }

@@ -1,5 +1,6 @@
-/** What else is lost with a stream's records, and what stays. Each appears once it is known, and none holds up its dialog. */
+/** What else is lost with a stream's records, and what stays. A dialog cannot be confirmed until all its warnings are known. */
 import { permissions } from "../auth/permissions.js";
+import { holdDialogFor } from "../dialogs.js";
 import { element, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { describeGroup, listGroups } from "../group/api.js";
@@ -8,6 +9,7 @@ import { mapLimited } from "../map-limited.js";
 import { describeQueue, listQueues } from "../queue/api.js";
 import { errorMessage, isDenied } from "../requests.js";
 import { inspectStream } from "../streams-api.js";
+import { describeSubscription, listSubscriptions } from "../subscription/api.js";
 import { readConfig, readWrittenFiles } from "../topic/api.js";
 
 /**
@@ -17,7 +19,12 @@ import { readConfig, readWrittenFiles } from "../topic/api.js";
 const QUEUES_MAX = 200;
 /** Of the groups that read the stream, the most used ones are asked for their lag. */
 const GROUPS_MAX = 200;
-const NAMED_GROUPS_MAX = 5;
+const SUBSCRIPTIONS_MAX = 200;
+/** Of a subscription's streams, those with the greatest lag are looked at. */
+const LINKS_MAX = 1000;
+const NAMED_READERS_MAX = 5;
+/** Whatever has not responded by then is reported as not checked, so that a node that hangs cannot hold a dialog for minutes. */
+const CHECK_MS_MAX = 30_000;
 
 /** For whatever removes some of the records: a trim, a shorter retention or compaction. */
 export function trimWarnings(name, { isTopic }) {
@@ -26,6 +33,7 @@ export function trimWarnings(name, { isTopic }) {
     !isTopic && forkWarning(name),
     queueWarning(name),
     groupWarning(name, "A group skips the records that are removed before it reads them."),
+    subscriptionWarning(name),
   ];
 }
 
@@ -36,6 +44,7 @@ export function deleteWarnings(name, { isTopic }) {
     !isTopic && forkWarning(name, "Its name stays taken until all forks are deleted."),
     queueWarning(name),
     groupWarning(name, "Groups stay, but their positions do not apply to a new stream or topic of this name."),
+    subscriptionWarning(name),
   ];
 }
 
@@ -60,19 +69,19 @@ function forkWarning(name, ...further) {
 }
 
 function groupWarning(name, effect) {
-  return makeWarning("whether a group reads it", async () => {
+  return makeWarning("whether a group reads it", async ({ signal }) => {
     const { items, next } = await listGroups({ stream: name, order: "use", limit: GROUPS_MAX });
     const results = await mapLimited(items, async (group) => {
-      const [{ value, reason }] = await Promise.allSettled([describeGroup(group, undefined, name)]);
+      const [{ value, reason }] = await Promise.allSettled([describeGroup(group, signal, name)]);
       return reason === undefined ? { group, units: value?.units ?? [] } : null;
     });
     const checked = results.filter((result) => result !== null);
     const readers = checked.filter(({ units }) => units.length > 0);
-    const unnamedCount = readers.length - NAMED_GROUPS_MAX;
+    const unnamedCount = readers.length - NAMED_READERS_MAX;
     const isComplete = next === undefined && checked.length === items.length;
     return [
       ...readers
-        .slice(0, NAMED_GROUPS_MAX)
+        .slice(0, NAMED_READERS_MAX)
         .map(({ group, units }) => `The group ${group} reads it, and its lag is ${formatTotalLag(units)}.`),
       unnamedCount > 0 && `It is also read by ${formatNumberOf(unnamedCount, "other group")}.`,
       readers.length > 0 && effect,
@@ -80,6 +89,35 @@ function groupWarning(name, effect) {
       permissions.isLimited && "Groups that your token does not cover were not checked.",
     ];
   });
+}
+
+/** Names the subscriptions that have yet to handle some of the stream's records. */
+function subscriptionWarning(name) {
+  return makeWarning("whether a subscription follows it", async ({ signal }) => {
+    const { items, next } = await listSubscriptions({ limit: SUBSCRIPTIONS_MAX });
+    const candidates = items.filter(({ root }) => name.startsWith(`${root}/`));
+    const lags = await mapLimited(candidates, (subscription) => readLag(subscription, name, signal).catch(() => null));
+    const behind = candidates.map((subscription, at) => ({ ...subscription, lag: lags[at] })).filter(({ lag }) => lag > 0);
+    const unnamedCount = behind.length - NAMED_READERS_MAX;
+    const describe = ({ root, id, lag }) =>
+      `The subscription ${id}${root === "" ? "" : ` under ${root}`} has yet to handle ${formatNumberOf(lag, "record")} here.`;
+    return [
+      ...behind.slice(0, NAMED_READERS_MAX).map(describe),
+      unnamedCount > 0 && `It also has records for ${formatNumberOf(unnamedCount, "other subscription")}.`,
+      behind.length > 0 && "A subscription never gets the records that are removed.",
+      (next !== undefined || lags.includes(null)) && "Not all subscriptions could be checked.",
+      permissions.isLimited && "Subscriptions that your token does not cover were not checked.",
+    ];
+  });
+}
+
+/** Returns the subscription's lag in the stream or topic, or null if too many other streams have a greater one to tell. */
+async function readLag(subscription, name, signal) {
+  const description = await describeSubscription(subscription, LINKS_MAX, signal);
+  if (description === null) return 0;
+  const { links, linkCount } = description;
+  const lag = links.filter((link) => link.name === name).reduce((sum, link) => sum + link.lag, 0);
+  return lag === 0 && links.length < linkCount && links.at(-1)?.lag > 0 ? null : lag;
 }
 
 /** Names the queues whose jobs, dead letters or finished jobs are in the stream. */
@@ -105,21 +143,24 @@ export function closingWarning(name) {
   ]);
 }
 
+/** Asking all queues takes seconds, so those that the server knows to use the stream are asked and shown first. */
 function warnOfQueues(name, sentencesFor) {
-  return makeWarning("whether a queue uses it", async () => {
-    const first = await listQueues({ limit: QUEUES_MAX });
-    const isPartial = first.next !== undefined;
-    // A queue's finished jobs are usually beside its source.
-    const streams = isPartial ? [...new Set([name, name.replace(/(?<=.)\/finished$/, "")])] : [];
-    const likely = await Promise.all(streams.map((stream) => listQueues({ stream, limit: QUEUES_MAX })));
-    const names = [...new Set([...likely, first].flatMap(({ items }) => items))];
-    const uses = await mapLimited(names, async (queue) => {
-      const [{ value, reason }] = await Promise.allSettled([describeQueue(queue)]);
+  return makeWarning("whether a queue uses it", async ({ signal, show }) => {
+    const ask = async (queue) => {
+      const [{ value, reason }] = await Promise.allSettled([describeQueue(queue, signal)]);
       if (reason !== undefined) return null;
       return value === null ? [] : sentencesFor(value);
-    });
+    };
+    // A queue's finished jobs are usually beside its source.
+    const streams = [...new Set([name, name.replace(/(?<=.)\/finished$/, "")])];
+    const [all, ...filtered] = await Promise.all([undefined, ...streams].map((stream) => listQueues({ stream, limit: QUEUES_MAX })));
+    const likely = [...new Set(filtered.flatMap(({ items }) => items))];
+    const likelyUses = await mapLimited(likely, ask);
+    show(likelyUses.flat());
+    const others = all.items.filter((queue) => !likely.includes(queue));
+    const uses = [...likelyUses, ...(await mapLimited(others, ask))];
     const checked = uses.filter((use) => use !== null);
-    const isComplete = !isPartial && checked.length === names.length;
+    const isComplete = all.next === undefined && checked.length === uses.length;
     return [
       ...checked.flat(),
       !isComplete && `Only ${formatCount(checked.length)} of the queues could be checked for jobs in it.`,
@@ -149,6 +190,7 @@ export function exportWarning(name) {
   });
 }
 
+/** `loadSentences` receives `{ signal, show }`, and may show the sentences that it has so far. */
 function makeWarning(subject, loadSentences) {
   const node = element("p", { class: "warning", role: "status", hidden: true });
   const show = (sentences) => {
@@ -157,6 +199,7 @@ function makeWarning(subject, loadSentences) {
   };
   const explain = (error) =>
     isDenied(error) ? `Your token may not check ${subject}.` : `Failed to check ${subject}: ${errorMessage(error)}`;
-  loadSentences().then(show, (error) => show([explain(error)]));
+  const check = loadSentences({ signal: AbortSignal.timeout(CHECK_MS_MAX), show }).then(show, (error) => show([explain(error)]));
+  void holdDialogFor(node, check);
   return node;
 }

@@ -1,5 +1,5 @@
 /** The dialogs that close and delete a stream or topic. Neither can be undone, so each requires typing its name. */
-import { confirmByName, showToast } from "../dialogs.js";
+import { confirmByName, holdDialogFor, showToast } from "../dialogs.js";
 import { element, setText } from "../dom.js";
 import { formatBytes, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
@@ -32,7 +32,8 @@ export function openDeleteDialog(name, stream, navigate) {
     const count = `${head.isCompact || head.isThinned ? "up to " : ""}${formatNumberOf(records, "record")}`;
     setText(consequence, describe(records > 0 && totals?.bytes ? `${count} (${formatBytes(totals.bytes)})` : count));
   };
-  previewRetention(name).then(showCount, (error) => consequence.append(` They could not be counted: ${errorMessage(error)}`));
+  const showFailure = (error) => consequence.append(` They could not be counted: ${errorMessage(error)}`);
+  void holdDialogFor(consequence, previewRetention(name).then(showCount, showFailure));
   confirmByName({
     title: `Delete this ${noun}`,
     name,

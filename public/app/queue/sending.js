@@ -1,5 +1,5 @@
 /** Sends a new job, or a finished one again. */
-import { openDialog, showToast } from "../dialogs.js";
+import { holdDialogFor, openDialog, showToast } from "../dialogs.js";
 import { checkboxRow, choiceRow, element, field, setText, textInput } from "../dom.js";
 import { queueHref } from "../routes.js";
 import { typedText } from "../typed-values.js";
@@ -62,7 +62,8 @@ export function openSendAgainDialog(name, job, onSent) {
   const id = newJobId();
   const hasDied = job.outcome === "dead" || job.wasDead === true;
   const deadNote = hasDied && element("p", { class: "warning", role: "status" }, "Looking for its dead letter…");
-  if (deadNote) void describeFateOfDead(name, job.ref).then((text) => setText(deadNote, text));
+  const showFate = async () => setText(deadNote, await describeFateOfDead(name, job.ref));
+  if (deadNote) void holdDialogFor(deadNote, showFate());
   openDialog({
     title: "Send this job again",
     content: [element("p", {}, SEND_AGAIN_TEXT), deadNote],

@@ -170,6 +170,7 @@ describeInBrowser("actions", () => {
 
       await page.getByRole("button", { name: "Delete" }).click();
       await page.getByLabel("Type the name").fill("/made/here");
+      await page.getByRole("button", { name: "Delete permanently", disabled: false }).waitFor();
       await page.keyboard.press("Enter");
       await page.getByText("Deleted /made/here").waitFor();
       expect((await head("/made/here")).status).toBe(404);

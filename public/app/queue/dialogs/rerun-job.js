@@ -1,5 +1,5 @@
 /** The dialogs that replace a dead job with a new one: from a step of its timeline, or with an edited body. */
-import { openDialog, showToast } from "../../dialogs.js";
+import { holdDialogFor, openDialog, showToast } from "../../dialogs.js";
 import { element, field } from "../../dom.js";
 import { formatCount } from "../../format.js";
 import { errorMessage } from "../../requests.js";
@@ -104,7 +104,8 @@ async function makeStartChoice(name, letter, ofStart) {
     box.replaceChildren(...(isShown ? previewNodes(preview) : [element("p", { class: "job-error" }, errorMessage(reason))]));
   };
   const options = steps.map((step) => element("option", {}, `${step.kind} ${step.name}`));
-  const choice = element("select", { onchange: showChosen }, element("option", {}, "where it died, keeping all stored steps"), options);
+  const onchange = () => holdDialogFor(box, showChosen());
+  const choice = element("select", { onchange }, element("option", {}, "where it died, keeping all stored steps"), options);
   if (ofStart.finalFailures === undefined) await showChosen();
   else choice.selectedIndex = -1;
   const read = () => {
