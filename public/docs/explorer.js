@@ -3,8 +3,9 @@
 import { session } from "../app/auth/session.js";
 import { wireSignIn } from "../app/auth/sign-in.js";
 import { wireLogOut } from "../app/auth/signed-in.js";
-// Logging out here drops those drafts too.
+// Logging out here drops what these keep for the tab too.
 import "../app/pages/append-drafts.js";
+import "../app/queue/panel/resent-jobs.js";
 import { wireThemeToggle } from "../app/theme.js";
 import { authorize, followPermissions, loadPermissions, withCurrentToken } from "./access.js";
 import { compareOperations, compareSections, currentLinkOf, showSendingFirst } from "./reading-order.js";

@@ -14,8 +14,10 @@ const { JobSearch } = await load("search/job-search.js");
 const { ListScan } = await load("search/list-scan.js");
 const { openSearchView } = await load("panel/search-view.js");
 const { makeJobLookup } = await load("job/job-lookup.js");
+const { locateJob } = await load("job/job-location.js");
 const { noticeOf } = await load("job/job-notice.js");
 const { describeSuccesses, selectForResend } = await load("panel/resend.js");
+const { REMEMBERED_JOBS_MAX, sendOnce, wasResent } = await load("panel/resent-jobs.js");
 const { titleOf } = await load("job/job-facts.js");
 const { canSendAgain, describeFateOfDead } = await load("sending.js");
 
@@ -41,12 +43,12 @@ test("text in the form of another queue's reference is first tried as an id", as
     if (isLookupDown) return Response.json({ error: "unavailable", message: "the queue is reading ids" }, { status: 503 });
     return Response.json({ ref: searchParams.get("id") === id ? own : null });
   });
-  expect(await refs.locateJob("orders", id)).toEqual({ name: "orders", ref: own });
-  expect(await refs.locateJob("orders", foreign)).toEqual({ name: "emails", ref: foreign });
-  await expect(refs.locateJob("orders", "shop-12-8-1798677346061")).rejects.toThrow("No job has the id");
+  expect(await locateJob("orders", id)).toEqual({ name: "orders", ref: own });
+  expect(await locateJob("orders", foreign)).toEqual({ name: "emails", ref: foreign });
+  await expect(locateJob("orders", "shop-12-8-1798677346061")).rejects.toThrow("No job has the id");
   isLookupDown = true;
-  expect(await refs.locateJob("orders", foreign)).toEqual({ name: "emails", ref: foreign });
-  await expect(refs.locateJob("orders", id)).rejects.toThrow("reading ids");
+  expect(await locateJob("orders", foreign)).toEqual({ name: "emails", ref: foreign });
+  await expect(locateJob("orders", id)).rejects.toThrow("reading ids");
 });
 
 test("each condition applies to the body of a finished job, and strings are left alone", () => {
@@ -138,6 +140,11 @@ test("a resend says how many of its jobs had succeeded", () => {
   const describe = (...outcomes: string[]) => describeSuccesses(outcomes.map((outcome) => ({ outcome })));
   expect(describe("succeeded", "purged", "succeeded")).toStartWith("This includes 2 jobs that had succeeded");
   expect(describe("purged", "cancelled")).toBeNull();
+});
+
+test("a resend remembers only the latest jobs", async () => {
+  for (let at = 0; at <= REMEMBERED_JOBS_MAX; at++) await sendOnce({ ref: `sent-${at}` }, "id", () => {});
+  expect([0, 1, REMEMBERED_JOBS_MAX].map((at) => wasResent({ ref: `sent-${at}` }))).toEqual([false, true, true]);
 });
 
 test("a resend takes one of the SQS messages that share a group and a deduplication id", () => {
@@ -246,6 +253,7 @@ test.each([
 });
 
 test.each([
+  ["ID:Order-3 Key:Anna", { id: "Order-3", key: "Anna" }],
   ["key:tenant-1 SMTP", { key: "tenant-1", text: "SMTP" }],
   ["mailbox  full id:a:b parent:p", { id: "a:b", header: "pico-parent=p", text: "mailbox  full" }],
   ['key:"Anna Smith" .city = New York', { key: "Anna Smith", where: [".city = New York"] }],

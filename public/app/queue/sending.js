@@ -97,14 +97,18 @@ export function openSendDialog(name, { isFair }, onSent) {
       ...(priority.value !== "" && { priority: Number(priority.value) }),
       ...(output.checked && { output: true }),
     };
-    showSent(name, await sendJob(name, job));
+    const hasOwnId = job.id !== generatedId;
+    const ref = await sendJob(name, job);
+    // A generated id is taken only by an earlier attempt to send this very job.
+    const doubt = hasOwnId ? await requireNotDropped(name, ref, job.id) : "";
+    showSent(name, ref, doubt);
     await onSent();
   };
   const content = [
     formats,
     field("Body", body),
     field("Key (optional)", key),
-    field("Id (optional)", id, "The job is dropped if one with this id is unfinished, or has just ended."),
+    field("Id (optional)", id, "The job is dropped if one with this id is unfinished, or has just succeeded or become a dead letter."),
     field("Delay in seconds (optional)", delay),
     isFair && field("Priority (optional)", priority, `From -${PRIORITY_MAX} to ${PRIORITY_MAX}. Higher goes first.`),
     checkboxRow(output, "Store its progress and result"),
@@ -124,6 +128,15 @@ export function requireJson(text) {
   }
 }
 
-function showSent(name, ref) {
-  showToast(["The job is sent. ", element("a", { href: queueHref(name, { job: ref }) }, "Show it")]);
+/** The send of a duplicate succeeds, so only a lookup tells. Returns a sentence for the report if that fails, or else an empty text. */
+async function requireNotDropped(name, ref, id) {
+  const [{ value: job }] = await Promise.allSettled([findJob(name, ref)]);
+  if (job === undefined) return "It could not be looked up, and is dropped if its id is taken. ";
+  if (job.outcome !== "duplicate" && job.duplicateOf === undefined) return "";
+  const original = job.duplicateOf ?? "an earlier job";
+  throw new Error(`The job was dropped as a duplicate of ${original}, which has the id "${id}". To send it, enter another id.`);
+}
+
+function showSent(name, ref, doubt = "") {
+  showToast([`The job is sent. ${doubt}`, element("a", { href: queueHref(name, { job: ref }) }, "Show it")]);
 }

@@ -251,7 +251,7 @@ describeInBrowser("finding jobs", () => {
       expect(await queue.describe()).toMatchObject({ ready: 5 });
 
       await search(page, "outcome:purged id:c");
-      await button(page, "Resend 1 matching").waitFor();
+      await page.getByText("1 already resent", { exact: true }).waitFor();
       await page.getByText("only in the Finished tab").waitFor();
 
       await search(page, "order = 4711");

@@ -3,6 +3,7 @@ import { element, ignoringRepeats, renderWhenChanged, setText, textInput } from 
 import { formatNumberOf } from "../../format.js";
 import { queuesHref } from "../../routes.js";
 import { typedText } from "../../typed-values.js";
+import { parseQuery } from "../search/query-parser.js";
 import { hrefOfMatch, isComplete, resultNodes } from "./id-results.js";
 import { IdSearch } from "./id-search.js";
 
@@ -19,7 +20,7 @@ export function makeIdBox({ feed, signal, navigate }) {
   const onsubmit = (event) => {
     event.preventDefault();
     isSubmitted = true;
-    navigate(queuesHref({ ...filterOf(route), id: typedText(input) }));
+    navigate(queuesHref({ ...filterOf(route), id: typedId(input) }));
   };
   const label = element("label", { for: input.id }, "Job id");
   const form = element(
@@ -56,7 +57,7 @@ export function makeIdBox({ feed, signal, navigate }) {
     // One step in the history reports the route twice.
     const isRepeat = !isSubmitted && JSON.stringify(wanted) === JSON.stringify(route);
     if (isRepeat) return;
-    if (wanted.id !== route?.id && wanted.id !== typedText(input)) input.value = wanted.id;
+    if (wanted.id !== route?.id && wanted.id !== typedId(input)) input.value = textFor(wanted.id);
     route = wanted;
     search?.stop();
     search = null;
@@ -67,6 +68,17 @@ export function makeIdBox({ feed, signal, navigate }) {
   };
   signal.addEventListener("abort", () => search?.stop());
   return { form, results, update };
+}
+
+/** Also takes `id:order-7`, as the search of a queue does. An id that really begins like that goes in double quotes. */
+function typedId({ value }) {
+  const { terms, conditions, text } = parseQuery(value.trim());
+  const isOnlyId = Object.keys(terms).join() === "id" && conditions.length === 0 && text === "";
+  return isOnlyId ? terms.id : typedText({ value: value.replace(/^\s*id:/i, "") });
+}
+
+function textFor(id) {
+  return typedId({ value: id }) === id ? id : `"${id}"`;
 }
 
 function filterOf({ prefix, search }) {

@@ -2,19 +2,14 @@
  * Looks for a job's id in many queues. Asking a queue brings it into a node's memory, so this asks them in batches, the likeliest first.
  * One that has had no job may still have the finished jobs of a deleted queue of its name, and is asked only if no other has the id.
  */
-import { formatNumberOf } from "../../format.js";
 import { mapLimited } from "../../map-limited.js";
 import { listAll } from "../../pages/list-all.js";
 import { errorMessage, RequestError, waitingOutLimits } from "../../requests.js";
 import { throttled } from "../../throttle.js";
-import { describeQueue, findJobOrAbsence, listQueues, lookUpId } from "../api.js";
+import { listQueues } from "../api.js";
 import { loadNameResolver, parseRef, refPrefixOf } from "../refs.js";
-import { FinishedScan } from "../search/finished-scan.js";
-import { equals } from "../search/query.js";
-import { RecordScan } from "../search/record-scan.js";
+import { searchQueue, searchReference } from "./queue-search.js";
 
-/** The steps through finished jobs grow, and this many reach back some 40,000 jobs. The queue's own tab searches further. */
-const FINISHED_STEPS_MAX = 6;
 /** A node asks for so long a wait if an operator must act, as during an upgrade. That concerns all queues. */
 const LONG_WAIT_SECONDS = 60;
 
@@ -127,42 +122,4 @@ function toGap(error) {
   const needsOperator = error instanceof RequestError && error.status === 503 && error.headers.get("retry-after") >= LONG_WAIT_SECONDS;
   if (needsOperator) throw error;
   return { gap: errorMessage(error) };
-}
-
-/** Returns `{ match?, gap?, isForgetful? }`. The finished jobs come last, so that a job that ends meanwhile is not missed. */
-async function searchQueue(queue, id, signal) {
-  const { ref, finishedJobs: stream = null } = await lookUpId(queue, id, signal);
-  const match = ref === null ? null : await findMatch(queue, ref, signal);
-  if (match !== null) return { match: { ...match, isInTab: match.state !== "done" || (stream !== null && !match.isInDoubt) } };
-  if (stream === null) return { isForgetful: true };
-  return searchFinished(new FinishedScan({ stream, queue, filter: { where: equals("id", id) } }), signal);
-}
-
-/** Returns `{ match?, gap? }`. The record of a finished job can outlast all that its queue knows of it. */
-async function searchReference(queue, ref, signal) {
-  const match = await findMatch(queue, ref, signal);
-  if (match !== null) return { match };
-  const stream = (await describeQueue(queue, signal))?.finishedJobs;
-  if (!stream) return {};
-  const { sentAtMs } = parseRef(ref);
-  return searchFinished(new RecordScan({ stream, queue, ref, sinceMs: sentAtMs, likelyEndMs: sentAtMs }), signal);
-}
-
-/** Returns null if the queue has no such job. */
-async function findMatch(queue, ref, signal) {
-  const { state, outcome, absence } = await findJobOrAbsence(queue, ref, signal);
-  return absence === "not found" ? null : { ref, state, outcome, isInDoubt: absence === "in doubt" };
-}
-
-async function searchFinished(scan, signal) {
-  try {
-    for (let step = 0; step < FINISHED_STEPS_MAX && !scan.isDone; step++) {
-      const [job] = await scan.next(signal);
-      if (job !== undefined) return { match: { ref: job.ref, state: "done", outcome: job.outcome, isInTab: true } };
-    }
-  } catch (error) {
-    return { gap: `its finished jobs could not be read. ${errorMessage(error)}` };
-  }
-  if (!scan.isDone) return { gap: `only the latest ${formatNumberOf(scan.scanned, "finished job")} were searched` };
-  return scan.omissions.length === 0 ? {} : { gap: "some of its finished jobs could not be read" };
 }

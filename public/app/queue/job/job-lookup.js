@@ -1,10 +1,11 @@
 /** Follows one job. Each poll looks it up again until it is done. Its record among the finished jobs then adds the body and the result. */
 import { isDenied, RequestError, UnreachableError } from "../../requests.js";
 import { findJobOrAbsence } from "../api.js";
-import { locateJob, parseRef } from "../refs.js";
+import { parseRef } from "../refs.js";
 import { JobSearch } from "../search/job-search.js";
 import { RecordScan, scanCopies } from "../search/record-scan.js";
 import { headerOf } from "./job-facts.js";
+import { locateJob } from "./job-location.js";
 import { deathOf } from "./run-end.js";
 
 /** The record follows a moment after the job's end. So for a recent end, this many polls look for it again. */

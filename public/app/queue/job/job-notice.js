@@ -13,7 +13,7 @@ const LETTER_GONE = "This job died, and its dead letter is gone. If it was redri
 const DISCARDED = "This job died, and its dead letter was discarded.";
 const REPLACED = "This job died, and a rerun has replaced it.";
 const FORGOTTEN = "The queue no longer holds this job, and does not remember how it ended.";
-const PAST_DEATH = "This page shows the record of a death. The job may have been redriven since.";
+const PAST_DEATH = "This page shows the record of a death.";
 const PAUSED = "The queue is paused, so no worker gets this job.";
 
 /** Returns an empty text if there is nothing to explain. */
@@ -26,9 +26,13 @@ function explainReady({ key = null, key_b64: encodedKey }, queue, nowMs) {
   return key === null && encodedKey === undefined ? "" : explainKeyWait(key, queue, nowMs);
 }
 
+function describeSinceDeath({ currentLabel = null }) {
+  return currentLabel === null ? "The job may have been redriven since." : `The job's state is now "${currentLabel}".`;
+}
+
 function explainState(job, queue, nowMs) {
   const { state, outcome, absence, lost, movedTo, replacedBy, duplicateOf, isPastDeath, deadAt } = job;
-  if (isPastDeath) return PAST_DEATH;
+  if (isPastDeath) return `${PAST_DEATH} ${describeSinceDeath(job)}`;
   if (state !== "done") return state === "ready" ? explainReady(job, queue, nowMs) : "";
   if (replacedBy !== undefined) return REPLACED;
   if (absence === "in doubt" && (outcome === undefined || outcome === "dead")) return IN_DOUBT;

@@ -1,7 +1,8 @@
 /** Looks up the parent of a child job, for the child's page and before its redrive. */
 import { errorMessage, RequestError, UnreachableError } from "../../requests.js";
 import { findJob, findJobOrAbsence, listCallsOfChild } from "../api.js";
-import { findQueueOf, parseRef } from "../refs.js";
+import { parseRef } from "../refs.js";
+import { findQueueOf } from "./job-location.js";
 import { describeLateRedrive } from "./late-redrive.js";
 
 const MOVES_MAX = 5;

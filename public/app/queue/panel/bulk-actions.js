@@ -15,7 +15,7 @@ import { SEND_AGAIN_TEXT } from "../sending.js";
 import { makeRun } from "./bulk-run.js";
 import { makeRedriveOfAll } from "./redrive-all.js";
 import { redriveWithChildren } from "./redrive-with-children.js";
-import { describeSuccesses, resend, selectForResend } from "./resend.js";
+import { describeResent, describeSuccesses, resend, selectForResend } from "./resend.js";
 
 const LISTED_ERRORS_MAX = 5;
 const IN_PARTS_TEXT = "This goes in parts, and stops if you close the dialog.";
@@ -125,11 +125,14 @@ export function makeBulkActions(name, onChanged, visibility) {
       action.request,
     );
   const buttons = new Map([RUN, REDRIVE, RESEND, CANCEL, DISCARD].map((action) => [action, buttonOf(action)]));
-  const node = element("div", { class: "acts", hidden: true }, ...buttons.values());
+  const resentNote = element("span", { class: "hint resent-note" });
+  const node = element("div", { class: "acts", hidden: true }, resentNote, ...buttons.values());
   const show = (current, description) => {
     selection = current;
     queue = description;
     node.hidden = current === null;
+    setText(resentNote, current?.state === "done" ? describeResent(current.matches) : "");
+    resentNote.hidden = resentNote.textContent === "";
     for (const [action, button] of buttons) {
       const label = current !== null && ACTIONS[current.state].includes(action) ? labelOf(action, current) : null;
       button.hidden = label === null;

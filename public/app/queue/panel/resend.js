@@ -1,11 +1,8 @@
-/** Chooses the finished jobs that a bulk resend takes. What it remembers of a match outlasts the dialog, and ends with the search. */
-import { formatNumberOf } from "../../format.js";
+/** Chooses the finished jobs that a bulk resend takes. */
+import { formatCount, formatNumberOf } from "../../format.js";
 import { parseRef } from "../refs.js";
 import { canSendAgain, newJobId, sendAgain } from "../sending.js";
-
-/** A send that has failed may still be stored, so its repeat has the same id. */
-const newIds = new WeakMap();
-const resent = new WeakSet();
+import { sendOnce, wasResent } from "./resent-jobs.js";
 
 /** Returns the matches that are still to be sent, in the order in which they were first sent. */
 export function selectForResend(matches) {
@@ -17,7 +14,7 @@ export function selectForResend(matches) {
     const id = deduplicationIdOf(job);
     if (!originals.has(id) || originals.get(id).outcome === "cancelled") originals.set(id, job);
   }
-  return jobs.filter((job) => (job.id === undefined || originals.get(deduplicationIdOf(job)) === job) && !resent.has(job));
+  return jobs.filter((job) => (job.id === undefined || originals.get(deduplicationIdOf(job)) === job) && !wasResent(job));
 }
 
 /** The id of a job from SQS is its `MessageId`, which its duplicates do not share. */
@@ -34,10 +31,14 @@ export function describeSuccesses(jobs) {
   return `${fact} To repeat only failed jobs, use Redrive in the Dead tab. To undo a cancel, begin the search with outcome:cancelled.`;
 }
 
-export async function resend(name, job) {
-  if (!newIds.has(job)) newIds.set(job, newJobId());
-  await sendAgain(name, job, newIds.get(job));
-  resent.add(job);
+/** Returns an empty text if none of the matches was resent. */
+export function describeResent(matches) {
+  const { length } = matches.filter((job) => job.outcome !== "dead" && wasResent(job));
+  return length === 0 ? "" : `${formatCount(length)} already resent`;
+}
+
+export function resend(name, job) {
+  return sendOnce(job, newJobId(), (id) => sendAgain(name, job, id));
 }
 
 function bySending(left, right) {

@@ -4,7 +4,7 @@ import { isCondition } from "../../search/terms.js";
 const STRING = String.raw`"(?:[^"\\]|\\.)*"`;
 const NAME = "(?:id|key|parent|outcome)";
 /** Strings are matched so that they are passed over. Only a first term may have a space after its colon, which is common in errors. */
-const STRING_OR_TERM = new RegExp(String.raw`${STRING}|(?:^(${NAME}):\s*|(?<=\s)(${NAME}):)(${STRING}(?=\s|$)|\S+)`, "g");
+const STRING_OR_TERM = new RegExp(String.raw`${STRING}|(?:^(${NAME}):\s*|(?<=\s)(${NAME}):)(${STRING}(?=\s|$)|\S+)`, "gi");
 const STRING_OR_CONDITION = new RegExp(String.raw`${STRING}|(?<=\s)((?:\.[\p{L}_@"]|\[\d+\])[^\s=!<>~]*\s*!?[=<>~])`, "gu");
 /** A value needs no quotes, and may have spaces. So a text can follow only a value whose end is clear. */
 const TEXT_AFTER_VALUE = new RegExp(
@@ -19,7 +19,8 @@ export function parseQuery(query) {
   const others = [];
   let problem = null;
   let start = 0;
-  for (const { 0: whole, 1: firstName, 2: name = firstName, 3: given, index } of query.matchAll(STRING_OR_TERM)) {
+  for (const { 0: whole, 1: firstName, 2: typedName = firstName, 3: given, index } of query.matchAll(STRING_OR_TERM)) {
+    const name = typedName?.toLowerCase();
     const before = query.slice(start, index).trim();
     const isValueOfCondition = /[=<>~]$/.test(before) && splitCondition(before).condition !== "";
     if (name === undefined || isValueOfCondition) continue;

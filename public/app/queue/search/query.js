@@ -72,7 +72,8 @@ function pastedErrorAdviceFor(query) {
 /** The query's terms may have been meant as one value or text. */
 function quotingAdviceFor(query) {
   const hasTerms = Object.keys(parseQuery(query).terms).length > 0;
-  const [, name, value = query] = /^(id|key|parent|outcome):\s*(.*)$/.exec(query) ?? [];
+  const [, typedName, value = query] = /^(id|key|parent|outcome):\s*(.*)$/i.exec(query) ?? [];
+  const name = typedName?.toLowerCase();
   if (!hasTerms || !/\s/.test(value) || value.startsWith('"') || name === "parent" || name === "outcome") return "";
   const quoted = `"${value.replace(/["\\]/g, "\\$&")}"`;
   return name === undefined ? `If this is one text, search for ${quoted}` : `If this is one ${name}, search for ${name}:${quoted}`;

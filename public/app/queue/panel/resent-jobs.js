@@ -1,0 +1,26 @@
+/** Remembers for the tab which finished jobs a bulk resend has sent, so that one that is begun again sends none twice. */
+import { openStoredDrafts } from "../../auth/stored-drafts.js";
+
+/** Several times what one search can list, and less than half of what session storage holds. */
+export const REMEMBERED_JOBS_MAX = 50_000;
+const SENT = true;
+
+/** `SENT`, or the new id of a job whose send has had no response. The oldest come first. */
+const sends = openStoredDrafts("pico-resent-jobs");
+
+const keyOf = ({ ref, position, endedAt }) => ref ?? `${position} ${endedAt}`;
+
+export function wasResent(job) {
+  return sends.get(keyOf(job)) === SENT;
+}
+
+/** Calls `send` with an id. A send that has failed may still be stored, so its repeat gets the same id, and not `newId`. */
+export async function sendOnce(job, newId, send) {
+  const key = keyOf(job);
+  if (wasResent(job)) return;
+  if (!sends.has(key)) sends.set(key, newId);
+  if (sends.size > REMEMBERED_JOBS_MAX) sends.delete(sends.keys().next().value);
+  await send(sends.get(key));
+  // The user may have logged out meanwhile.
+  if (sends.has(key)) sends.set(key, SENT);
+}
