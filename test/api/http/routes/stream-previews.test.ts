@@ -11,6 +11,11 @@ let cluster: SecureCluster;
 
 beforeAll(async () => {
   cluster = await startSecureCluster();
+  // A node that has not heard of the other yet takes its own view for current.
+  await eventually("each node knows the other", async () => {
+    const lists = await Promise.all([cluster.forwarding, cluster.redirecting].map(({ admin }) => ok(ROOT, `${admin}/admin/nodes`)));
+    return lists.every(({ nodes }) => nodes.length === 2);
+  });
 });
 afterAll(() => cluster[Symbol.asyncDispose]());
 
