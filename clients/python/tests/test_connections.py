@@ -172,9 +172,11 @@ def test_the_proxy_of_the_environment_serves_all_but_loopback(node, queue, forwa
 
 def test_a_redirect_keeps_the_token_and_the_body(start_proxy, pico, name):
     owner = start_proxy()
-    other = start_proxy(lambda request: respond(307, location=f"{owner.url}{request.path}?access_token=short-lived"))
+    other = start_proxy(lambda request: respond(307, location=f"{owner.url}{request.path}&access_token=short-lived"))
     Client(other.url, token="secret").stream(name).append("moved", create=True)
-    assert [(request.path, request.headers["authorization"]) for request in owner.requests] == [(f"/{name}", "Bearer secret")]
+    [first_path] = [request.path for request in other.requests]
+    assert first_path.startswith(f"/{name}?")
+    assert [(request.path, request.headers["authorization"]) for request in owner.requests] == [(first_path, "Bearer secret")]
     assert [record.text for record in pico.stream(name).read()] == ["moved"]
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import gc
 import json
 import subprocess
 import sys
@@ -72,7 +73,12 @@ def test_a_result_with_a_cycle_does_not_fail_the_job(queue):
     cycle = [YES]
     cycle.append(cycle)
     job = queue.job(queue.send(None, output=True))
-    queue.work(lambda job: cycle, until_empty=True)
+    # The encoder reaches the recursion limit, where a collection could not run the finalizers of earlier tests' objects.
+    gc.disable()
+    try:
+        queue.work(lambda job: cycle, until_empty=True)
+    finally:
+        gc.enable()
     assert job.describe().outcome == "succeeded"
 
 
