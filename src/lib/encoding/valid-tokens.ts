@@ -3,7 +3,13 @@ import { BACKSLASH, isJsonWhiteSpace, QUOTE, SPACE } from "./ascii.ts";
 import type { JsonGrammar } from "./json-grammar.ts";
 import { isLiteral } from "./json-tokens.ts";
 
-const [PLUS, MINUS, DOT, ZERO, NINE, UPPER_E, LOWER_E] = [0x2b, 0x2d, 0x2e, 0x30, 0x39, 0x45, 0x65];
+const PLUS = 0x2b;
+const MINUS = 0x2d;
+const DOT = 0x2e;
+const ZERO = 0x30;
+const NINE = 0x39;
+const UPPER_E = 0x45;
+const LOWER_E = 0x65;
 const LOWER_U = 0x75;
 const SHORT_ESCAPES = /* @__PURE__ */ tableOf('"\\/bfnrt');
 const HEX_DIGITS = /* @__PURE__ */ tableOf("0123456789abcdefABCDEF");

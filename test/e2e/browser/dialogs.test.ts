@@ -22,7 +22,7 @@ describeInBrowser("dialogs", () => {
       const dialog = page.getByRole("dialog");
       const id = page.getByLabel("Id", { exact: true });
       await button(page, "Issue token").click();
-      // A drag that ends outside is no click outside, even while nothing is typed.
+      // A drag that ends outside must not close the dialog, even before anything is typed.
       await page.getByRole("heading", { name: "Issue a token" }).hover();
       await page.mouse.down();
       await page.mouse.move(5, 400);
