@@ -4,6 +4,7 @@ import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import * as backfill from "../../../src/services/export/iceberg/backfill.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { FakeProcess } from "../fake-process.ts";
 
@@ -96,6 +97,27 @@ test("a guessed time gets autoWiden, unlike a boolean or a text", async () => {
     ["boolean", undefined],
     ["string", undefined],
   ]);
+});
+
+test.each([
+  ["without", "2030-01-31T12:00:00Z", "2030-01-31T13:00:00", "timestamp_ntz"],
+  ["with", "2030-01-31T12:00:00", "2030-01-31T13:00:00Z", "timestamp"],
+])("times %s a zone that do not fit a guessed column get a second one, which holds them", async (preposition, sampled, later, type) => {
+  const name = `/${preposition}-zone`;
+  await pico(`create ${name} --content-type application/json`);
+  await pico(`append ${name}`, { input: `{"at":"${sampled}"}\n` });
+  await pico(`topic set ${name} --files iceberg --columns auto`);
+  await pico(`append ${name}`, { input: `{"at":"${later}"}\n{"at":"${later}"}\n` });
+  const flags = `--columns at_2=at:${type} --backfill`;
+  const notes = await pico(`topic flush ${name}`);
+  expect(notes).toEndWith(`; for times ${preposition} a zone, add a second column with ${flags}\n`);
+
+  await pico(`topic set ${name} ${flags}`);
+  const status = () => new PicoClient({ url: node.pico }).topic(name).flushFiles();
+  await eventually(async () => (await status()).backfill === undefined);
+  // Each column lacks only the times that the other has.
+  expect((await status()).misfits).toEqual({ at: 2, at_2: 1 });
+  expect(await pico(`topic describe ${name}`)).not.toContain("add a second column");
 });
 
 test.each(["iceberg", "parquet"])("a flush and a description say that a column of numbers has become text, for %s", async (format) => {

@@ -47,7 +47,7 @@ const KEPT: readonly (readonly [type: string, values: readonly string[], misfits
   ["double", ['"12,50"', '"NaN"'], "strings"],
   ["double", ["1e999"], "numbers"],
   ["boolean", ["1"], "numbers"],
-  ["timestamp", ["0", '"2030-01-31T12:00:00"'], "numbers and strings"],
+  ["timestamp", ["0"], "numbers"],
   ["string", ['"/home"', "[1]"], "objects or arrays"],
 ];
 
@@ -75,6 +75,19 @@ test.each(["iceberg", "parquet"] as const)("with %s, other misfits are described
   expect((await notesOf(stage)).map(({ message }) => message)).toEqual(
     KEPT.map(([type, , misfits], at) => `the column c${at} (${type}) is null for values that did not fit it (${misfits}); ${BODIES_KEPT}`),
   );
+});
+
+test.each([
+  ["iceberg", " --backfill"],
+  ["parquet", ""],
+] as const)("with %s, strings in a timestamp column get no command, but advice for times without a zone", async (format, backfillFlag) => {
+  using stage = await startTableStage({ format });
+  await stage.setColumns("at:timestamp");
+  await stage.append({ at: 0 }, { at: "2030-01-31T12:00:00" });
+  await stage.flush();
+  const problem = "the column at (timestamp) is null for values that did not fit it (numbers and strings)";
+  const advice = `for times without a zone, add a second column with --columns at_2=at:timestamp_ntz${backfillFlag}`;
+  expect(await notesOf(stage)).toMatchObject([{ message: `${problem}; ${BODIES_KEPT}; ${advice}`, remedies: [] }]);
 });
 
 test("a background export logs a column's misfits once, also after a restart, and the remedy follows later files", async () => {

@@ -40,6 +40,11 @@ const MISFIT_NAMES: readonly (readonly [Mark, string])[] = [
   ["other", "other values"],
   ["quoted", 'numbers in strings, of which "1.000" could mean one or a thousand'],
 ];
+/** For each of the two types of timestamps, the times that it rejects, and the type that holds those. */
+const OTHER_TIMES: Readonly<Partial<Record<ColumnType, { readonly description: string; readonly type: ColumnType }>>> = {
+  timestamp: { description: "times without a zone", type: "timestamp_ntz" },
+  timestamp_ntz: { description: "times with a zone", type: "timestamp" },
+};
 
 export function bodiesNote(exported: ExportedColumns): ColumnNote {
   const message = `all typed columns are null for bodies that could not be read as JSON objects; ${describeKeptBodies(exported)}`;
@@ -53,7 +58,8 @@ export function misfitNote(exported: ExportedColumns, column: TypedColumn, marks
   if (misfits.length === 0) return null;
   const type = widerType(column.type, marks);
   if (type !== null && hasSecondColumn(exported, column, type)) return null;
-  const message = `${describeNulls(column)} (${misfits.join(" and ")}); ${describeKeptBodies(exported)}`;
+  const advice = marks.includes("text") ? adviseOnOtherTimes(exported, column) : "";
+  const message = `${describeNulls(column)} (${misfits.join(" and ")}); ${describeKeptBodies(exported)}${advice}`;
   const remedies = type === null || exported.isDeleted ? [] : remediesFor(exported, column, type);
   return { column: column.name, kind: "misfits", message, remedies };
 }
@@ -88,6 +94,14 @@ function describeKeptBodies({ prefixed }: ExportedColumns): string {
 
 function describeNulls({ name, type }: TypedColumn): string {
   return `the column ${name} (${type}) is null for values that did not fit it`;
+}
+
+/** Returns the end of a message, or "". It is not a command, because the marks do not say whether the strings that did not fit are times. */
+function adviseOnOtherTimes(exported: ExportedColumns, column: TypedColumn): string {
+  const other = OTHER_TIMES[column.type];
+  if (other === undefined || exported.isDeleted || hasSecondColumn(exported, column, other.type)) return "";
+  const second = { ...column, name: unusedColumnName(column.name, exported.columns), type: other.type };
+  return `; for ${other.description}, add a second column with ${columnsFlag(second)}${exported.isTable ? " --backfill" : ""}`;
 }
 
 /**
