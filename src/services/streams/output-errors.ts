@@ -71,5 +71,7 @@ function recordShownToPage(record: StoredRecord): StoredRecord {
 
 /** This is not part of `withoutWorkersError` either, because the sender's `result` needs these errors. */
 function withoutChildErrors(event: string): string {
+  // The patterns take long to pass over a large member that is named `message`.
+  if (!event.includes('"JobError"')) return event;
   return CHILD_ERRORS.reduce((text, pattern) => text.replace(pattern, `$1${JSON.stringify(HIDDEN_ERROR)}`), event);
 }
