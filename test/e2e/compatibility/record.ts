@@ -90,6 +90,8 @@ if (release === undefined || chosenParts.some((part) => !PARTS.includes(part))) 
   console.error(`usage: bun test/e2e/compatibility/record.ts ${RELEASES.map((each) => each.name).join("|")} [${PARTS.join("|")}]`);
   process.exit(2);
 }
+// A worker stores the stack of its error, which would put the paths of this checkout into the recording.
+Error.stackTraceLimit = 0;
 const parts = chosenParts.length === 0 ? PARTS : chosenParts;
 using sources = await extractRelease(release.commit);
 // The parts mostly wait for the release's timers, so they run together. All must have ended before their sources are removed.

@@ -127,6 +127,32 @@ export const RELEASES = [
     isDirectoryBackupRestored: true,
     hasClusterBackup: true,
   },
+  {
+    name: "0.11.0",
+    commit: "0e63caf9",
+    adds: [
+      "addressedJobs",
+      "adoptedColumnNames",
+      "defaultSources",
+      "erasures",
+      "eventTimes",
+      "failedSteps",
+      "jobIds",
+      "keptCalls",
+      "manyProducers",
+      "prefixedColumns",
+      "producerKeys",
+      "signedRights",
+      "stepReports",
+      "streamRights",
+      "waitingErasures",
+      "wholeErrors",
+      "wideningColumns",
+    ],
+    directoryBackupOmits: [],
+    isDirectoryBackupRestored: true,
+    hasClusterBackup: true,
+  },
 ] as const satisfies readonly Release[];
 
 const FIRST_RELEASE = RELEASES[0].commit;
