@@ -244,6 +244,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_version_15" }, "c5"],
   [{ type: "enable_version_16" }, "c6"],
   [{ type: "enable_version_17" }, "c7"],
+  [{ type: "enable_version_18" }, "cb"],
   [{ type: "acquire_expired_stream", streamId: 7 }, "c107"],
   [{ type: "end_final_export", streamId: 7, isAbandoned: true }, "dc0701"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
@@ -386,6 +387,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [197],
     [198],
     [180, 181, 182, 183, 184, 199, 230, 231, 232, 233, 234, 235],
+    [203],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -73,7 +73,7 @@ const COMMON_KINDS: readonly string[] = [
   "command prepare_objects",
   "command commit",
   "command merge_objects",
-  "command enable_version_17",
+  "command enable_version_18",
   "block decompressed",
   "merge of old and new objects",
   "merge into dedicated and shared objects",
