@@ -46,7 +46,7 @@ test.each<[keyof typeof CALLS, object, string]>([
   ["ensure", { retentionMs: 1000 }, "client.stream(name)"],
 ])("%s rejects %j, and creates nothing", async (call, options, remedy) => {
   expect((await expectError(CALLS[call](options), "bad_request")).message).toContain(remedy);
-  expect((await pico.listPage({ prefix: "/rejected" })).items).toEqual([]);
+  expect((await pico.listPage({ startsWith: "/rejected" })).items).toEqual([]);
   expect(await Array.fromAsync(pico.listQueues())).toEqual([]);
 });
 

@@ -58,8 +58,16 @@ def test_list_queues_pages_through_the_names_with_a_prefix(pico, queue):
     names = [f"{queue.name} &é+{number}" for number in range(3)]
     for name in names:
         pico.queue(name).create()
-    assert list(pico.list_queues(prefix=f"{queue.name} &", page_size=2)) == names
+    assert list(pico.list_queues(starts_with=f"{queue.name} &", page_size=2)) == names
     assert {queue.name, *names} <= set(pico.list_queues())
+
+
+def test_the_prefix_of_list_queues_covers_whole_segments(pico, queue):
+    for suffix in ("/mail", "2"):
+        pico.queue(queue.name + suffix).create()
+    assert list(pico.list_queues(prefix=queue.name)) == [queue.name, f"{queue.name}/mail"]
+    with pytest.raises(ValueError, match="prefix cannot be combined with starts_with"):
+        pico.list_queues(prefix="a", starts_with="b")
 
 
 def test_a_listing_fetches_pages_on_demand_and_goes_on_after_an_error(queue, start_proxy):

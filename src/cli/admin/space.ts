@@ -1,9 +1,11 @@
 /** `pico admin space`: the streams and topics that take the most space. */
 
+import { prefixMatcherOf } from "../../domain/auth/matcher.ts";
 import { ADMIN_ITEMS_MAX } from "../../domain/limits.ts";
 import { formatBytes } from "../../lib/format-count.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { SPACE_ITEMS_DEFAULT, type Space, type SpaceItem } from "../../node/admin/schemas/space.ts";
+import { LIST_PREFIX_HELP } from "../connection/list-prefix.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
@@ -28,7 +30,7 @@ export const ADMIN_SPACE_COMMAND: CommandDefinition = {
   ],
   operands: [],
   flags: [
-    defineCallFlag("--prefix", "PREFIX", "count only the names that begin with this", null),
+    defineCallFlag("--prefix", "PREFIX", `count ${LIST_PREFIX_HELP}`, null),
     defineCallFlag("--limit", "NUMBER", `how many to list, up to ${ADMIN_ITEMS_MAX}`, SPACE_ITEMS_DEFAULT),
   ],
   isClient: false,
@@ -40,7 +42,7 @@ export const ADMIN_SPACE_COMMAND: CommandDefinition = {
     const limit = call.values.number("--limit", 1, ADMIN_ITEMS_MAX) ?? SPACE_ITEMS_DEFAULT;
     const given = call.values.text("--prefix")?.text ?? "";
     const prefix = given === "" || given.startsWith("/") ? given : `/${given}`;
-    const reply = await (await AdminClient.of(call)).space(prefix, limit);
+    const reply = await (await AdminClient.of(call)).space(prefixMatcherOf(prefix), limit);
     await printReply(call, reply, toLines);
     for (const { name } of reply.body.items.filter(({ isQueueSource }) => isQueueSource)) {
       printNote(call.self, `${name} holds a queue's jobs, which a delete, a trim or a retention would lose; see pico queue describe`);

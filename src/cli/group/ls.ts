@@ -1,24 +1,23 @@
 /** `pico group ls`: lists consumer groups. */
 import { readClientSettings } from "../connection/client-flags.ts";
+import { LIST_PREFIX_OPERAND, parseListPrefix } from "../connection/list-prefix.ts";
 import { openGroupClient } from "../connection/open-group.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { invalidFlagValue } from "../framework/flag-values.ts";
 import { printLines } from "../output/stream-lines.ts";
 
 export const GROUP_LS_COMMAND: CommandDefinition = {
   name: "ls",
   summary: "list the groups",
   description: ["Prints the name of each group in the cluster, one per line and in byte order."],
-  operands: [{ name: "PREFIX", help: "list only names that start with this prefix", isOptional: true }],
+  operands: [LIST_PREFIX_OPERAND],
   flags: [defineCallFlag("--json", null, "print one JSON object per line", null)],
   isClient: true,
   examples: [{ line: "pico group ls", description: "list all groups" }],
   async run({ operands: [prefix], values, self }) {
-    // An unset shell variable must not select every group.
-    if (prefix === "") throw invalidFlagValue({ text: prefix, origin: "PREFIX" }, "is empty; provide a value or omit it");
+    const selection = parseListPrefix(prefix);
     const isJson = values.isOn("--json");
-    for await (const name of openGroupClient(await readClientSettings(values, self)).listGroups(prefix === undefined ? {} : { prefix })) {
+    for await (const name of openGroupClient(await readClientSettings(values, self)).listGroups(selection)) {
       await printLines(self, [isJson ? JSON.stringify({ name }) : name]);
     }
     return 0;

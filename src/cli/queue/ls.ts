@@ -6,9 +6,9 @@ import type { QueueStatus } from "../../client/queue/core/routes.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
+import { LIST_PREFIX_OPERAND, parseListPrefix } from "../connection/list-prefix.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { invalidFlagValue } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { formatRoughDuration } from "../framework/quantities.ts";
@@ -30,16 +30,15 @@ export const QUEUE_LS_COMMAND: CommandDefinition = {
     "Prints the name of each queue in the cluster, one per line and in byte order.",
     `On a terminal it prints a table, in which the first ${COUNTED_QUEUES_MAX} queues have the counts of pico queue describe.`,
   ],
-  operands: [{ name: "PREFIX", help: "list only names that start with this prefix", isOptional: true }],
+  operands: [LIST_PREFIX_OPERAND],
   flags: [defineCallFlag("--json", null, "print one JSON object per line", null)],
   isClient: true,
   examples: [{ line: "pico queue ls", description: "list all queues" }],
   async run({ operands: [prefix], values, self }) {
-    // An unset shell variable must not select every queue.
-    if (prefix === "") throw invalidFlagValue({ text: prefix, origin: "PREFIX" }, "is empty; provide a value or omit it");
+    const selection = parseListPrefix(prefix);
     const isJson = values.isOn("--json");
     const client = openQueueClient(await readClientSettings(values, self));
-    const names = client.listQueues(prefix === undefined ? {} : { prefix });
+    const names = client.listQueues(selection);
     if (self.isOutputTerminal && !isJson) await printTable(self, client, await Array.fromAsync(names));
     else for await (const name of names) await printLines(self, [isJson ? JSON.stringify({ name }) : name]);
     return 0;

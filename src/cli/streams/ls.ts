@@ -2,11 +2,13 @@
 
 import type { PicoListItem } from "../../client/pico/list.ts";
 import { PicoClient } from "../../client/pico-client.ts";
+import { prefixMatcherOf } from "../../domain/auth/matcher.ts";
 import { isJobOutputName, prefixOfJobOutput } from "../../domain/job-output-name.ts";
 import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
+import { LIST_PREFIX_HELP, LIST_PREFIX_OPERAND } from "../connection/list-prefix.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
 import type { CommandDetails } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
@@ -24,7 +26,7 @@ export const LS_COMMAND: CommandDetails = {
       "if the responding node does not know it. With --limit, a note on stderr says when there are more. Not available over Durable Streams.",
     'A topic takes one line, for example "/orders partitions=8 closed=false" or "/orders segments=1..64 active=3 closed=false".',
   ],
-  operands: [{ name: "PREFIX", help: "list only names that start with this prefix; the leading slash is optional", isOptional: true }],
+  operands: [{ ...LIST_PREFIX_OPERAND, help: `${LIST_PREFIX_HELP}; the leading slash is optional` }],
   flags: [
     defineCallFlag("--prefix", "PREFIX", "the prefix as a flag, including its leading slash", "/"),
     defineCallFlag("--limit", "NUMBER", "maximum number of streams to list; 0 means all", 0),
@@ -36,11 +38,12 @@ export const LS_COMMAND: CommandDetails = {
   examples: [
     { line: "pico ls /logs/", description: "list the streams under /logs" },
     { line: "pico ls /logs/ --json | jq -r .name", description: "print only their names" },
+    { line: "pico ls '/logs-*'", description: "list the streams whose names begin with /logs-" },
     { line: "pico ls --limit 100 --after /logs/app", description: "list the 100 streams after /logs/app" },
   ],
   async run({ operands: [operand], values, self }) {
     const settings = await readClientSettings(values, self);
-    const prefix = readPrefix(operand, values);
+    const selection = prefixMatcherOf(readPrefix(operand, values));
     const after = values.text("--after")?.text;
     if (after !== undefined) rejectStreamUrl({ text: after, origin: "--after" }, "stream");
     const limit = values.number("--limit", 0, OFFSET_MAX) ?? 0;
@@ -51,7 +54,7 @@ export const LS_COMMAND: CommandDetails = {
     let position: { after?: string; cursor?: string } = after === undefined ? {} : { after };
     for (;;) {
       const pageSize = limit === 0 ? {} : { pageSize: Math.min(left, LIST_LIMIT_MAX) };
-      const page = await client.listPage({ prefix, ...pageSize, ...position });
+      const page = await client.listPage({ ...selection, ...pageSize, ...position });
       const items = skipsOutputs ? page.items.filter(({ name }) => !isOutput(name)) : page.items;
       await printLines(self, items.map(values.isOn("--json") ? toJson : describe));
       if (page.next === null) return 0;

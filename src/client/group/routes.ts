@@ -3,6 +3,7 @@
 import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/units.ts";
+import { type ListPrefixOptions, toPrefixQuery } from "../core/arguments/list-prefix.ts";
 import { isStreamError, readOutcome, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
 import { queryOf } from "../core/stream/stream-path.ts";
@@ -50,9 +51,7 @@ export interface UnitCommit {
 }
 
 /** The options of `PicoClient.listGroups` and `listQueues`. */
-export interface GroupListOptions extends CallOptions {
-  /** Lists only the groups whose names start with this prefix. @default "" */
-  readonly prefix?: string;
+export interface GroupListOptions extends CallOptions, ListPrefixOptions {
   /** Groups per request, 1 to 10,000. @default 1000 */
   readonly pageSize?: number;
 }
@@ -163,10 +162,10 @@ export async function* listNames(
   options: GroupListOptions,
   filters: Readonly<Record<string, string>> = {},
 ): AsyncGenerator<string, void, undefined> {
-  const { prefix, pageSize, signal } = options;
+  const { pageSize, signal } = options;
   let cursor: string | undefined;
   do {
-    const path = `${listPath}${queryOf({ ...filters, prefix, limit: pageSize, cursor })}`;
+    const path = `${listPath}${queryOf({ ...filters, ...toPrefixQuery(options), limit: pageSize, cursor })}`;
     const page = readGroupList(readDocument((await transport.request({ method: "GET", path, isRepeatable: true, signal })).body));
     yield* page.names;
     cursor = page.next ?? undefined;

@@ -23,6 +23,11 @@ export function endsBetweenSegments(prefix: string): boolean {
   return prefix === "" || prefix.endsWith("/");
 }
 
+/** Whether the prefix covers the name, as whole segments. */
+export function isUnderPrefix(prefix: string, name: string): boolean {
+  return matches(toTextMatchers([{ prefix }]), name);
+}
+
 export function matches(matchers: readonly TextMatcher[], name: string): boolean {
   for (const matcher of matchers) {
     if ("prefix" in matcher ? name.startsWith(matcher.prefix) : name === matcher.exact) return true;

@@ -69,10 +69,10 @@ test(
       "/orders?segment=0 position=2\n/orders?segment=1 position=1\n/orders?segment=2 position=0\n",
     );
     expect(await succeed("read /orders --group billing-2")).toBe("");
-    expect(await succeed("group ls bill")).toBe("billing\nbilling-2\n");
+    expect(await succeed("group ls bill*")).toBe("billing\nbilling-2\n");
     expect((await pico("group delete billing")).errors).toBe("deleted=true\n");
     expect((await pico("group delete billing")).errors).toBe("deleted=false\n");
-    expect(await succeed("group ls bill --json")).toBe('{"name":"billing-2"}\n');
+    expect(await succeed("group ls bill* --json")).toBe('{"name":"billing-2"}\n');
   },
   TEST_MS_MAX,
 );

@@ -67,7 +67,7 @@ test("a command's exit code decides what becomes of a message, which it gets onl
   expect(JSON.parse((await start("dead mail --json --limit 1")).output)).toHaveProperty("error");
   expect((await start("describe mail")).output).toStartWith("name=mail ready=0 leased=0 delayed=0 dead=2 oldest=0s\nsource=/mail ");
   expect((await start("set mail --attempts-max none --lease 1m")).output).toContain("lease=1m attempts-max=none");
-  expect((await start("ls ma")).output).toBe("mail\n");
+  expect((await start("ls ma*")).output).toBe("mail\n");
   expect((await start("redrive mail")).errors).toBe("redriven=2\n");
   expect((await start("purge mail")).errors).toBe("purged=2\n");
   expect((await start("delete mail")).errors).toBe("deleted=true\n");

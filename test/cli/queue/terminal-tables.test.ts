@@ -53,13 +53,13 @@ test("ls has the counts on a terminal, and only the names in a pipe", async () =
   await queue.create({ paused: true });
   await Promise.all([queue.send("a"), queue.send("b")]);
 
-  expect((await pico("queue ls ls-")).rows).toEqual([
+  expect((await pico("queue ls ls-*")).rows).toEqual([
     ["NAME", "READY", "LEASED", "DELAYED", "DEAD", "OLDEST", "STATE"],
     ["ls-empty", "0", "0", "0", "0", "-", "active"],
     ["ls-paused", "2", "0", "0", "0", expect.any(String), "paused"],
   ]);
-  expect((await pico("queue ls ls-", { isOutputTerminal: false })).output).toBe("ls-empty\nls-paused\n");
-  expect((await pico("queue ls ls-e --json")).output).toBe('{"name":"ls-empty"}\n');
+  expect((await pico("queue ls ls-*", { isOutputTerminal: false })).output).toBe("ls-empty\nls-paused\n");
+  expect((await pico("queue ls ls-e* --json")).output).toBe('{"name":"ls-empty"}\n');
   expect((await pico("queue ls none")).output).toBe("");
 });
 

@@ -312,14 +312,14 @@ test("ls suggests --no-outputs if it ends among the outputs of jobs, and with th
   await Promise.all(Array.from({ length: 6 }, (_, at) => queue.send(at, { output: true })));
   await queue.work(() => 7, { untilEmpty: true, concurrency: 6 });
   await pico("create /paged-orders");
-  const cut = await pico("ls /paged- --limit 2");
+  const cut = await pico("ls /paged-* --limit 2");
   expect(cut.output).toContain("/paged-jobs/output/");
   expect(cut.errors).toMatch(/add --no-outputs\n.*continue with --after '?\/paged-jobs\/output\//);
 
   const namesOf = async (line: string) => (await outputOf(line)).match(/^\S+/gm);
-  expect(await namesOf("ls /paged- --no-outputs")).toEqual(["/paged-jobs", "/paged-orders"]);
+  expect(await namesOf("ls /paged-* --no-outputs")).toEqual(["/paged-jobs", "/paged-orders"]);
   using pages = spyOn(PicoClient.prototype, "listPage");
-  expect(await namesOf("ls /paged- --no-outputs --limit 2")).toEqual(["/paged-jobs", "/paged-orders"]);
+  expect(await namesOf("ls /paged-* --no-outputs --limit 2")).toEqual(["/paged-jobs", "/paged-orders"]);
   expect(pages).toHaveBeenCalledTimes(2);
 });
 

@@ -88,16 +88,21 @@ class Client:
         """Returns the handle of a queue, without a request. To type its jobs, write `emails: Queue[Email] = client.queue("emails")`."""
         return Queue(self._transport, self._sender, self._result_waits, name, self._inject)
 
-    def list_queues(self, *, prefix: str = "", page_size: int | None = None) -> Listing[str]:
+    def list_queues(self, *, prefix: str = "", starts_with: str = "", page_size: int | None = None) -> Listing[str]:
         """Lists the names of the queues, in byte order. Use the result with `for`, or with `async for`.
 
         Args:
-            prefix: Lists only the names that begin with it.
+            prefix: Lists only this name and those below it. It covers whole segments, so `acme` covers `acme/mail` but not `acme2`.
+            starts_with: Lists only the names that begin with this text, in place of `prefix`.
             page_size: The most names that one request fetches, up to 1,000.
         """
-        if not isinstance(prefix, str):
-            raise TypeError(f"prefix is {prefix!r}; pass a str")
-        return Listing(self._transport, QUEUES_PATH, [{"prefix": prefix, "limit": checked_page_size(page_size)}], "items", str)
+        for name, value in (("prefix", prefix), ("starts_with", starts_with)):
+            if not isinstance(value, str):
+                raise TypeError(f"{name} is {value!r}; pass a str")
+        if prefix and starts_with:
+            raise ValueError("prefix cannot be combined with starts_with; pass one of them")
+        query = {"prefix": prefix or starts_with, "match": "segments" if prefix else None, "limit": checked_page_size(page_size)}
+        return Listing(self._transport, QUEUES_PATH, [query], "items", str)
 
     def stream(self, name: str) -> Stream:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""

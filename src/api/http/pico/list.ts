@@ -1,5 +1,6 @@
 /** `GET /`: lists streams. */
 
+import { endsBetweenSegments } from "../../../domain/auth/matcher.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
@@ -37,7 +38,8 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   const prefix = resolve(query.get("prefix") ?? "/");
   const after = cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null;
   const itemsMax = Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX);
-  const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, rangesOf(grant, prefix), after, itemsMax);
+  const ranges = rangesOf(grant, prefix, query.get("match") === "segments" && !endsBetweenSegments(prefix));
+  const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, ranges, after, itemsMax);
   const respond = (body: Uint8Array) =>
     picoResponse(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
   const finish = (first: readonly ListItem[]): MaybePromise<Response> => {
@@ -52,10 +54,10 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
 }
 
 /** A token that covers a name, but not all that begin with it, sees that one, and those below it if it covers them. */
-function rangesOf(grant: Grant | null, prefix: string): NameRanges {
-  if (grant === null || grant.allowsUnder("list", prefix || "/")) return [{ prefix, isExact: false }];
+function rangesOf(grant: Grant | null, prefix: string, isWholeSegments: boolean): NameRanges {
   const itself = { prefix, isExact: true };
   const below = { prefix: `${prefix}/`, isExact: false };
+  if (grant === null || grant.allowsUnder("list", prefix || "/")) return isWholeSegments ? [itself, below] : [{ prefix, isExact: false }];
   if (grant.allows("list", prefix)) return grant.allowsUnder("list", below.prefix) ? [itself, below] : [itself];
   if (grant.covers(prefix)) throw grant.refusal(`does not allow the operation list on the prefix ${JSON.stringify(prefix)}`);
   throw grant.notCovered(`the prefix ${JSON.stringify(prefix || "/")}; grant that, or list a longer prefix`, [prefix]);

@@ -1,7 +1,15 @@
 /** Schemas for the headers and query parameters of the Pico protocol. They validate requests and appear in the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
 import { EVENT_TAG_PATTERN } from "../../../wire/event-id.ts";
-import { ContentTypeField, FlagField, ProducerIdField, RequiredU64Field, TextField, U64Field } from "../../../wire/field-schemas.ts";
+import {
+  ContentTypeField,
+  FlagField,
+  PREFIX_MATCH,
+  ProducerIdField,
+  RequiredU64Field,
+  TextField,
+  U64Field,
+} from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { compileFields } from "../../../wire/schema-check.ts";
 import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
@@ -73,12 +81,15 @@ export const picoReadQuery = compileFields(
   }),
 );
 
-export const PICO_LIST_PARAMETERS = ["prefix", "limit", "cursor", "start_after"] as const;
+export const PICO_LIST_PARAMETERS = ["prefix", "match", "limit", "cursor", "start_after"] as const;
 
 export const picoListQuery = compileFields(
   "parameter",
   Type.Object({
-    prefix: TextField("Lists only names with this prefix."),
+    prefix: TextField("Lists only names that begin with this text."),
+    match: Type.Optional(
+      Type.String({ pattern: PREFIX_MATCH.pattern, description: PREFIX_MATCH.expected, title: PREFIX_MATCH.description }),
+    ),
     limit: U64Field("Maximum number of streams; 0 selects the default."),
     cursor: TextField("The `next` field of the previous response."),
     start_after: TextField("Lists only names that sort after this one."),

@@ -2,7 +2,9 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { queryOf } from "../../../api/http/server/exchange.ts";
+import { isUnderPrefix } from "../../../domain/auth/matcher.ts";
 import { ADMIN_ITEMS_MAX, STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
+import { PREFIX_MATCH } from "../../../wire/field-schemas.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { requires } from "../http/route-permissions.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
@@ -25,6 +27,9 @@ const SpaceQuery = t.Object({
       error: `send at most ${STREAM_NAME_BYTES_MAX} characters`,
     }),
   ),
+  match: t.Optional(
+    t.String({ pattern: PREFIX_MATCH.pattern, description: PREFIX_MATCH.description, error: "send segments, or leave it out" }),
+  ),
   limit: t.Optional(
     t.String({
       pattern: `^([1-9][0-9]?|${ADMIN_ITEMS_MAX})$`,
@@ -39,7 +44,9 @@ export function spaceRoutes(source: AdminService) {
     "/admin/space",
     async ({ request, query }) => {
       const grant = grantOf(request);
-      const includes = (name: string): boolean => name.startsWith(query.prefix ?? "") && (grant?.isConfined !== true || grant.covers(name));
+      const { prefix = "", match } = query;
+      const hasPrefix = (name: string): boolean => (match === "segments" ? isUnderPrefix(prefix, name) : name.startsWith(prefix));
+      const includes = (name: string): boolean => hasPrefix(name) && (grant?.isConfined !== true || grant.covers(name));
       const space = await source.space({ limit: Number(query.limit ?? SPACE_ITEMS_DEFAULT), includes });
       // A token that covers a job's output need not cover its queue.
       return grant?.isConfined === true ? { ...space, items: space.items.map(({ resultsOf: _queue, ...item }) => item) } : space;
