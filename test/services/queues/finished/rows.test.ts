@@ -13,7 +13,7 @@ import { takeChangesOf } from "../table-changes.ts";
 
 const STREAM = 7;
 const GOLDEN =
-  '{"version":9,"finished":[[2000000,"taken",[7,3,3,3,2,0],["succeeded",2000,1000,1,"busy","bill"],[2,3,900],null],' +
+  '{"version":10,"finished":[[2000000,"taken",[7,3,3,3,2,0],["succeeded",2000,1000,1,"busy","bill"],[2,3,900],null],' +
   '[2000003,"taken",[7,6,1,1,0,0],["duplicate",2001,0,0,null,null],[2,6,901],[2,3,900]],' +
   '[2000004,"counted",[7,0,1,0,0,4],["lost",2002,0,0,null,null],null,null],' +
   '[2000005,"unread",[7,11,9,9,0,0],["purged",2003,0,0,null,null],null,null]],' +
@@ -58,15 +58,15 @@ test("each kind of row is written as the golden text, and survives a load and a 
 });
 
 test("summaries and the first origin of a moved job survive a snapshot, and go with their endings", () => {
-  const moved = '{"version":9,"finished":[[5,"taken",[7,3,1,0,0,0],["lost",2000,0,0,null,null],[2,3,900],null,[2,1,800]]]}';
-  const summaries = '{"version":9,"summaries":[["steps 1-2-1-800",6,"{}"],["steps 1-2-2-800",6,null]]}';
+  const moved = '{"version":10,"finished":[[5,"taken",[7,3,1,0,0,0],["lost",2000,0,0,null,null],[2,3,900],null,[2,1,800]]]}';
+  const summaries = '{"version":10,"summaries":[["steps 1-2-1-800",6,"{}"],["steps 1-2-2-800",6,null]]}';
   const snapshotOf = (state: QueueState) =>
     Array.from(
       state.snapshot(() => 0),
       textOf,
     ).slice(1);
   expect(snapshotOf(load([moved, summaries]))).toEqual([moved, summaries]);
-  expect(snapshotOf(load([moved, summaries, '{"version":9,"finishedProgress":[6,6,1]}']))).toEqual([]);
+  expect(snapshotOf(load([moved, summaries, '{"version":10,"finishedProgress":[6,6,1]}']))).toEqual([]);
 });
 
 test("a snapshot keeps the progress of a queue that a restore has taken back to before its first batch", () => {

@@ -52,11 +52,11 @@ test("the members for inline records and packs are pinned", () => {
     isRepairOfJobStreams: true,
   };
   const golden =
-    '{"version":9,"inline":[[0,"/a/output/c-0-1-5",1,["{\\"type\\":\\"result\\",\\"value\\":9007199254740993}"],[12],7,300,"2-3",1,0],' +
+    '{"version":10,"inline":[[0,"/a/output/c-0-1-5",1,["{\\"type\\":\\"result\\",\\"value\\":9007199254740993}"],[12],7,300,"2-3",1,0],' +
     '[1,"/a/output/c-0-2-5",17],[2,"/a/output/c-0-3-5",1,900,4],[3,"steps c-0-4-5"]],' +
     '"packs":[[300,2,3,17],[300,2,4,null]],"isRepairOfJobStreams":true}';
   expect(textOf(record)).toBe(golden);
-  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 9, ...record });
+  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 10, ...record });
 });
 
 test("a snapshot replaces a stream whose first rows have been trimmed", () => {
@@ -111,10 +111,10 @@ test("the members for parked records are pinned", () => {
   const record = { inline: [{ kind: "parked", name: "steps c-2-640-1000" }] };
   parkedIndex.takeChanges(record);
   const golden =
-    '{"version":9,"inline":[[4,"steps c-2-640-1000"]],"parked":[["output",2,10,"640,1000,17,63,-10,-1"],["output",2,11,"704,1035,18"],' +
+    '{"version":10,"inline":[[4,"steps c-2-640-1000"]],"parked":[["output",2,10,"640,1000,17,63,-10,-1"],["output",2,11,"704,1035,18"],' +
     '["steps",2,10,"640,1000,17"],["steps",2,0,""]],"parkingProgress":[19,2000,41]}';
   expect(textOf(record)).toBe(golden);
-  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 9, ...record });
+  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 10, ...record });
   expect(load([record]).parkedIndex.of("output").packOf({ segmentId: 2, offset: 703, timestampMs: 990 })).toBe(16);
 });
 
