@@ -1,13 +1,13 @@
 /**
  * The layouts of a scope in a stored token. A signed token has the same two for its streams.
  *
- * - Version 1 is the scope's JSON, with only `prefix` and `exact` in its matchers. A node of 0.10.0 reads each prefix as plain text.
- *   So does this one, unless the prefix ends in a letter or a digit: then it covers whole segments.
- * - Version 2 is `{"version": 2, "scope": SCOPE}`, with the scope as the API has it. It needs command version 17.
+ * - Version 1 is the scope's JSON, with only `prefix` and `exact` in its matchers. A prefix is plain text, unless it ends in a letter or a
+ *   digit: then it covers whole segments. Releases up to 0.10.0 took every prefix for plain text.
+ * - Version 2 is `{"version": 2, "scope": SCOPE}`, with the scope as the API has it.
  *
- * Version 1 is written whenever a node of 0.10.0 reads it with the same meaning, and for a scope that was read from it.
+ * Version 1 is written whenever every release reads it with the same meaning, and for a scope that was read from it.
  */
-import { endsBetweenSegments, type TextMatcher, textOf, toTextMatchers } from "./matcher.ts";
+import { endsBetweenSegments, type TextMatcher, textOf } from "./matcher.ts";
 import type { Scope, StreamMatcher } from "./scope.ts";
 
 /** The members of a scope in which the versions differ. */
@@ -38,11 +38,6 @@ export function fitsVersion1({ streams, consumerGroups, hasNarrowedPrefixes }: V
     return !("startsWith" in matcher && ENDS_IN_LETTER_OR_DIGIT.test(matcher.startsWith));
   };
   return consumerGroups === undefined && streams.every(fits);
-}
-
-/** Writes each prefix such as `/users/1` as that stream and the prefix `/users/1/`, which mean the same and fit version 1. */
-export function spellOutSegments(streams: readonly StreamMatcher[]): StreamMatcher[] {
-  return streams.flatMap((matcher) => (isSegmentPrefix(matcher) && matcher.ops === undefined ? toTextMatchers([matcher]) : [matcher]));
 }
 
 /** Only for the streams of a scope that fits version 1. */

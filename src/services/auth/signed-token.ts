@@ -18,7 +18,7 @@ export type SignedRights = Pick<Scope, "streams" | "ops" | "consumerGroups">;
 
 /** A part of the signing token's scope. `domain/auth/scope-format.ts` describes the two versions. */
 export interface ScopeClaims {
-  /** In version 2, these two are empty, so that a node of 0.10.0 would allow nothing. */
+  /** In version 2, these two are empty. */
   readonly streams: readonly TextMatcher[];
   readonly ops: readonly Permission[];
   /** Only in version 2. */

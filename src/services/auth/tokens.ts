@@ -16,7 +16,6 @@ import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "./grant.ts";
 import { checkTokenId, completeScope, withConsumerGroups, withLimits } from "./scope-input.ts";
 import { findWidening } from "./scope-rules.ts";
-import { readableByAllNodes } from "./scope-version.ts";
 import { verifierOf } from "./verifier.ts";
 
 export const TOKEN_SWEEP_MS = 10_000;
@@ -74,14 +73,13 @@ export class Tokens {
     const { clock, random, log, metadata } = this.deps;
     checkTokenId(id);
     const complete = withConsumerGroups(completeScope(id, input, clock.nowMs()), caller?.scope ?? null);
-    const asked = withLimits(complete, input, caller?.token ?? null);
-    this.deps.checkUserScope?.(id, asked);
+    const scope = withLimits(complete, input, caller?.token ?? null);
+    this.deps.checkUserScope?.(id, scope);
     if (caller !== null && caller.kind !== "database") {
       checkManages(caller, id);
-      const widening = findWidening(issuableScopeOf(caller), asked);
+      const widening = findWidening(issuableScopeOf(caller), scope);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
-    const scope = readableByAllNodes(metadata.view, asked);
     // An operator who has lost all tokens needs a new one to delete anything.
     if (caller?.kind !== "database" && metadata.view.token(id) === null) this.deps.growth.check(`token ${JSON.stringify(id)}`);
     const token = generateToken(id, random);

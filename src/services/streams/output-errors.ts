@@ -44,7 +44,7 @@ const utf8Decoder = new TextDecoder();
 export const withoutOutputErrors = new PageRewriter(recordShownToPage);
 
 /** Returns the JSON text of an event without the worker's error. An event that has none is returned as it is. */
-export function withoutWorkersError(event: string): string {
+function withoutWorkersError(event: string): string {
   if (event.startsWith(DEATH_START)) return HIDDEN_DEATH;
   for (const pattern of ERROR_REPORT_STARTS) {
     const [start] = pattern.exec(event) ?? [];
@@ -63,13 +63,11 @@ export function pageShownTo(access: ErrorAccess, page: ReadPage): MaybePromise<R
 function recordShownToPage(record: StoredRecord): StoredRecord {
   if (record.body === null) return record;
   const event = utf8Decoder.decode(record.body);
-  // This is not part of `withoutWorkersError`, whose result may be stored, because Django's `get_result` needs the arguments.
   const [taskStart] = TASK_START.exec(event) ?? [];
   const shown = taskStart === undefined ? withoutChildErrors(withoutWorkersError(event)) : `${taskStart}}}`;
   return shown === event ? record : { ...record, body: utf8Encoder.encode(shown) };
 }
 
-/** This is not part of `withoutWorkersError` either, because the sender's `result` needs these errors. */
 function withoutChildErrors(event: string): string {
   // The patterns take long to pass over a large member that is named `message`.
   if (!event.includes('"JobError"')) return event;

@@ -1,8 +1,5 @@
 /** A wait for a signal times out only if its time is up, or if a call names it. */
 import { expect, test } from "bun:test";
-import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
-import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
-import { JobRequests } from "../../services/queues/job-requests.ts";
 import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
 const AT_ONCE = { sleepAfterMs: 0 };
@@ -72,25 +69,6 @@ test("timeOut changes nothing for a sleep, a wait that has not started or has it
   expect(await openWaitsOf(scene)).toEqual(["approval", "night"]);
   await job.cancel();
   expect(await job.timeOut("approval")).toBe(false);
-});
-
-test("while an older node is live, the retry of a job that waits for a signal is refused, but not that of a sleeper", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, COMMAND_VERSION - 1);
-  const queue = await JobRequests.create(cluster);
-  const snooze = async (type: string): Promise<string> => {
-    await queue.post();
-    const { ref, receipt } = await queue.receiveOne();
-    await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: 0, step: { type, name: "pause", ms: DAY_MS } });
-    await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
-    return ref;
-  };
-  const waiting = await snooze("wait");
-  const { retryTag } = await queue.call("GET", `/messages/${waiting}`);
-  for (const query of ["", `?tag=${retryTag}`]) {
-    expect(await queue.errorOf("POST", `/messages/${waiting}/retry${query}`)).toMatch(/^503 .*node 2 runs an older version/);
-  }
-  expect(await queue.call("POST", `/messages/${await snooze("sleep")}/retry`)).toMatchObject({ changed: true });
 });
 
 test("a retry ends a step's backoff, and not the deadline that the step races", async () => {

@@ -1,17 +1,14 @@
 /** A prefix covers whole segments, in every kind of token and in lists. Tokens of 0.10.0 keep a prefix that ends in punctuation. */
 
 import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
-import { decodeJwt } from "jose";
 import { ROOT_SCOPE, type Scope, type StreamMatcher } from "../../../src/domain/auth/scope.ts";
 import { decodeScope, encodeScope } from "../../../src/domain/auth/scope-format.ts";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { MetadataLog } from "../../../src/metadata/metadata-log.ts";
-import type { View } from "../../../src/metadata/state/view.ts";
 import { checkTokenPrefixes } from "../../../src/node/ops/doctor/token-prefixes.ts";
 import { fillScope, findScopeProblem } from "../../../src/services/auth/oidc/user-scope.ts";
-import { readableByAllNodes } from "../../../src/services/auth/scope-version.ts";
-import { decodeRights, encodeRights } from "../../../src/services/auth/signed-token.ts";
+import { decodeRights } from "../../../src/services/auth/signed-token.ts";
 import { verifierOf } from "../../../src/services/auth/verifier.ts";
 import { nameProblem } from "../../../src/services/outbox/row-rules.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
@@ -144,29 +141,5 @@ describe("a token of 0.10.0", () => {
   test("that was signed has the same rule", () => {
     const { streams } = decodeRights({ streams: [{ prefix: "/users/1" }, { prefix: "/mail-" }], ops: ["view"], aud: ["pico"] });
     expect(streams).toEqual([{ prefix: "/users/1" }, { startsWith: "/mail-" }]);
-  });
-});
-
-describe("for a node of 0.10.0", () => {
-  const olderNode = { name: { nodeId: 2 }, state: "live", commandVersion: 16 };
-  const mixedCluster = { commandVersion: 16, unendedRegistrations: () => [olderNode] } as unknown as View;
-
-  test("a prefix is stored and signed in a form that it reads with the same meaning", () => {
-    const scope = readableByAllNodes(mixedCluster, { ...ROOT_SCOPE, streams: [{ prefix: "/users/1" }, { startsWith: "/mail-" }] });
-    const streams = [{ exact: "/users/1" }, { prefix: "/users/1/" }, { prefix: "/mail-" }];
-    expect([JSON.parse(encodeScope(scope)).streams, encodeRights(scope).streams]).toEqual([streams, streams]);
-  });
-
-  test.each<Partial<Scope>>([
-    { streams: [{ startsWith: "/mail" }] },
-    { streams: [{ prefix: "/acme" }], autoPrefixStreams: true },
-    { streams: [{ exact: "/a", ops: ["view"] }] },
-    { consumerGroups: [] },
-  ])("a scope with %j is refused until it is upgraded", (members) => {
-    expect(() => readableByAllNodes(mixedCluster, { ...ROOT_SCOPE, ...members })).toThrow("node 2 runs an older version");
-  });
-
-  test("a token that is signed after the upgrade allows nothing", async () => {
-    expect(decodeJwt(await sign(node, ROOT, { streams: [{ prefix: "/users/1" }] }))).toMatchObject({ streams: [], ops: [] });
   });
 });

@@ -19,7 +19,7 @@ const WARNINGS = {
     "A reader can still count for ten minutes after it has gone",
   parkedRecordsLost:
     "the output or the steps of a job were in a part of the WAL that is lost; the job goes on without them, so its steps run again",
-  workersTooOld: "a queue keeps the jobs that have failed steps from its workers of 0.10.0, which cannot replay those; upgrade the workers",
+  workersTooOld: "a queue keeps the jobs that have failed steps from receivers that cannot replay those; upgrade the workers",
   letterNotWithdrawn: "failed to take a retried job out of the dead-letter queue, so it may run there too; cancel it in that queue",
 } as const;
 

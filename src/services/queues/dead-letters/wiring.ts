@@ -95,8 +95,6 @@ export function defineDeadLetterCalls({ defineUrgent, defineChange, defineRead }
       }),
     ),
     redrive: defineChange("redriveAndSkip", redrive),
-    /** The redrive of a cluster that has a node of 0.10.0, which knows only this name and result. */
-    redriveAll: defineChange("redrive", async (queue, values: [string | null]) => (await redrive(queue, values)).redriven),
     withholdAll: defineChange("withholdAllLetters", (queue, [requestId]: [string]) =>
       queue.withLookAhead("change", () => queue.deadLetters.actions.withholdAllLetters(requestId)),
     ),

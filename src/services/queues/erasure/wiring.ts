@@ -15,23 +15,17 @@ interface Features {
 }
 
 export function defineErasureCalls({ define }: CallKinds<Features>) {
-  const cancelErased = define(
-    "cancelErasedJobs",
-    (queue, [search, progress]: [Search, SearchProgress | null]) => {
-      const { context, core, deadLetters, results, workflows } = queue;
-      const erasedJobs = new ErasedJobs(context, {
-        intake: core.intake,
-        deadLetters,
-        outputs: results.outputs,
-        watchers: workflows.watchers,
-      });
-      return queue.respondAfter(() => erasedJobs.step(search, progress));
-    },
-    { since: 17 },
-  );
-  const letterStreams = define("letterStreams", (queue, _: []) => queue.respondAfter(async () => letterStreamsOf(queue.context)), {
-    since: 17,
+  const cancelErased = define("cancelErasedJobs", (queue, [search, progress]: [Search, SearchProgress | null]) => {
+    const { context, core, deadLetters, results, workflows } = queue;
+    const erasedJobs = new ErasedJobs(context, {
+      intake: core.intake,
+      deadLetters,
+      outputs: results.outputs,
+      watchers: workflows.watchers,
+    });
+    return queue.respondAfter(() => erasedJobs.step(search, progress));
   });
+  const letterStreams = define("letterStreams", (queue, _: []) => queue.respondAfter(async () => letterStreamsOf(queue.context)));
   // A step is safe to repeat, so a lost response does not make its outcome unknown.
   return { cancelErased: readOnly(cancelErased), letterStreams: readOnly(letterStreams) };
 }

@@ -1,8 +1,6 @@
 /** Makes the record of the job that replaces a dead one in a rerun. Pure. */
 import { isSubjectHeader, SUBJECT_HEADER } from "../../../domain/auth/subject-header.ts";
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
-import { supports } from "../../../metadata/commands/features.ts";
-import type { View } from "../../../metadata/state/view.ts";
 import { inheritanceOf } from "../../../wire/header-inheritance.ts";
 import { MOVE_HEADERS } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
@@ -14,10 +12,8 @@ import { headersOfMark, type RerunMark } from "../definitions/rerun-mark.ts";
 const MOVE_NAMES: ReadonlySet<string> = new Set(Object.values(MOVE_HEADERS));
 
 /** `dead` is the job as it was sent. */
-export function toReplacement(view: View, dead: StoredRecord, mark: RerunMark, edit: RerunRequest["edit"]): NewRecord {
-  const { key, body, isReference } = dead;
-  // An older node takes any record with an event time for an ordinary job, and would run it even if the rerun fails.
-  const eventTimeMs = supports(view, "eventTimes") ? dead.eventTimeMs : undefined;
+export function toReplacement(dead: StoredRecord, mark: RerunMark, edit: RerunRequest["edit"]): NewRecord {
+  const { key, body, eventTimeMs, isReference } = dead;
   const sentId = sentIdOf(dead);
   const headers = [
     ...dead.headers.filter(({ name }) => inheritanceOf(name).redrive === "keep" && !MOVE_NAMES.has(name)),

@@ -125,7 +125,7 @@ export class Reruns {
       try {
         // An erasure may have begun while the steps were read.
         this.#requireNotErased(dead.streamId, dead.record);
-        const appended = toReplacement(this.context.view, dead.job.record, mark, request.edit);
+        const appended = toReplacement(dead.job.record, mark, request.edit);
         replacement = await this.#append(appended);
         await new StepCopier(this.context, streams).copy(stream, offsets, replacement);
         await this.#commit(dead, { id, replacement, appended, request, keptCount: offsets.length }, effects);

@@ -85,7 +85,7 @@ async function appendAgain(deps: RestoreCheckDeps, { log, state }: LoadedState, 
   const { source, deadLetters } = state.config.settings;
   const mark = newRerunMark({ source, queue: queueOfStream(log.name), queueId: log.streamId, atMs: nowMs }, row.letter.offset);
   try {
-    const sent = await deps.cluster.appendCopies(source, deadLetters, [toReplacement(deps.metadata.view, dead.record, mark, null)], null);
+    const sent = await deps.cluster.appendCopies(source, deadLetters, [toReplacement(dead.record, mark, null)], null);
     return { segmentId: sent.segmentId ?? 0, offset: sent.offset, timestampMs: sent.timestampMs };
   } catch (error) {
     if (!isPicoError(error) || isOutcomeUnknown(error) || [429, 503].includes(toRejection(error).status)) throw error;

@@ -2,7 +2,6 @@
 import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { MIB } from "../../../../src/lib/units.ts";
-import { FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
 import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import { BacklogDuplicates } from "../../../../src/services/queues/core/intake/backlog-duplicates.ts";
 import * as deadLetterQueue from "../../../../src/services/queues/dead-letters/dead-letter-queue.ts";
@@ -25,14 +24,11 @@ async function list(queue: JobRequests, state: string) {
   return (await queue.call("GET", `/messages?state=${state}&limit=1000`)).messages;
 }
 
-describe.each([
-  ["on nodes of this release", undefined],
-  ["while an older node is live", FLOOR_VERSION],
-])("%s", (_, otherVersion) => {
+describe("a list of changes", () => {
   async function start(cluster: PayloadCluster, settings: object = {}) {
-    const other = await cluster.start(2, otherVersion);
+    const other = await cluster.start(2);
     const queue = await JobRequests.create(cluster, { leaseMs: HOUR_MS, ...settings });
-    return { queue, elsewhere: otherVersion === undefined ? new JobRequests(cluster, other) : queue };
+    return { queue, elsewhere: new JobRequests(cluster, other) };
   }
 
   test("a cancel with a tag discards only that dead letter", async () => {
@@ -62,7 +58,7 @@ describe.each([
       { status: "unchanged", previousState: "done" },
       { status: "changed", previousState: "dead" },
       { status: "changed", previousState: "ready" },
-      { status: "unchanged", previousState: "done", ...(otherVersion === undefined && { wasCancelled: true }) },
+      { status: "unchanged", previousState: "done", wasCancelled: true },
       { status: "alone", mayHaveChanged: false, error: "bad_request", message: expect.stringContaining('"nonsense" is malformed') },
       { status: "unchanged", previousState: "delayed" },
     ]);

@@ -1,12 +1,12 @@
-/** Ids while an older node is live, and at the switch to the new rule. `id-upgrade.long.test.ts` has data of the real release. */
-import { expect, test } from "bun:test";
+/** The ids of the jobs that release 0.10.0 has left in a queue. `id-upgrade.long.test.ts` has data of the real release. */
+import { expect, spyOn, test } from "bun:test";
 import { PicoError, unavailable } from "../../../../src/lib/errors.ts";
-import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
-import { FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
+import * as lookups from "../../../../src/services/queues/coordinator/stream-lookups.ts";
 import { Records } from "../../../../src/services/queues/core/records.ts";
 import { queueStreamName } from "../../../../src/services/queues/definitions/queue-service.ts";
+import type { QueueRecord } from "../../../../src/services/queues/state/format/record.ts";
+import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/record-format.ts";
 import { patchMethod } from "../../../simulation/variants/patch-method.ts";
-import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { deadJob } from "../recovery/dead-jobs.ts";
@@ -14,15 +14,37 @@ import { deadJob } from "../recovery/dead-jobs.ts";
 const WINDOW_MS = 1000;
 const DAY_MS = 24 * HOUR_MS;
 
-async function startBesideOlderNode(cluster: PayloadCluster): Promise<JobRequests> {
-  await cluster.start(2, FLOOR_VERSION);
-  return JobRequests.create(cluster, { deduplicationMs: WINDOW_MS, leaseMs: HOUR_MS });
-}
+/** Until `upgrade`, queues are stored as 0.10.0 did, without the ids of unfinished jobs, and their jobs count as sent to that release. */
+class EarlierRelease implements Disposable {
+  readonly #patches = new DisposableStack();
+  #upgradedAtMs = Number.POSITIVE_INFINITY;
 
-async function upgrade({ cluster, node }: JobRequests): Promise<void> {
-  await cluster.clock.advance(10);
-  await cluster.start(2);
-  await cluster.during(eventually(async () => node.core.metadata.view.commandVersion === COMMAND_VERSION));
+  constructor(private readonly cluster: PayloadCluster) {
+    const { encode } = QUEUE_RECORD;
+    const withoutIds = ({ unfinishedIds: _, ...record }: QueueRecord): QueueRecord =>
+      record.config === undefined ? record : { ...record, config: { ...record.config, idIndex: undefined } };
+    const encodeAsRelease = (record: QueueRecord) => encode(Number.isFinite(this.#upgradedAtMs) ? record : withoutIds(record));
+    this.#patches.use(spyOn(QUEUE_RECORD, "encode")).mockImplementation(encodeAsRelease);
+    const { streamLookupsOf } = lookups;
+    this.#patches
+      .use(spyOn(lookups, "streamLookupsOf"))
+      .mockImplementation((...values) => ({ ...streamLookupsOf(...values), idsHeldSinceMs: () => this.#upgradedAtMs }));
+  }
+
+  createQueue(): Promise<JobRequests> {
+    return JobRequests.create(this.cluster, { deduplicationMs: WINDOW_MS, leaseMs: HOUR_MS });
+  }
+
+  async upgrade(queue: JobRequests): Promise<JobRequests> {
+    queue.node.core.abandon();
+    await this.cluster.clock.advance(10);
+    this.#upgradedAtMs = this.cluster.clock.nowMs();
+    return queue.restart();
+  }
+
+  [Symbol.dispose](): void {
+    this.#patches.dispose();
+  }
 }
 
 async function storedRecords({ node }: JobRequests) {
@@ -33,7 +55,8 @@ async function storedRecords({ node }: JobRequests) {
 
 test("jobs from before the switch keep the old rule, and then hold their ids", async () => {
   await using cluster = new PayloadCluster();
-  let queue = await startBesideOlderNode(cluster);
+  using release = new EarlierRelease(cluster);
+  let queue = await release.createQueue();
   const dead = await deadJob(queue, [], { id: "dead" });
   await queue.post({ id: "running" });
   const running = await queue.receiveOne();
@@ -41,18 +64,16 @@ test("jobs from before the switch keep the old rule, and then hold their ids", a
   await cluster.clock.advance(25_000);
   const later = await queue.post({ id: "twice", delayMs: DAY_MS });
   expect(await queue.fates(earlier, later)).toEqual(["delayed", "delayed"]);
-  expect(await queue.errorOf("GET", "/ref?id=twice")).toStartWith("503 the lookup of a job by its id cannot be used yet: node 2");
   const written = await storedRecords(queue);
-  expect(written.filter((record) => record.version !== 8 || record.unfinishedIds || record.config?.idIndex)).toEqual([]);
+  expect(written.filter((record) => record.unfinishedIds || record.config?.idIndex)).toEqual([]);
 
   await cluster.clock.advance(2 * WINDOW_MS);
   const unread = await queue.post({ id: "running" });
   const invalid = await queue.post({ id: "corrected", headers: [{ name: "pico-deliver-at", value: "soon" }] });
   const corrected = await queue.post({ id: "corrected" });
-  await upgrade(queue);
+  queue = await release.upgrade(queue);
   const repeat = await queue.post({ id: "twice" });
   expect(await queue.fates(running.ref, unread, invalid, corrected, repeat)).toEqual(["leased", "ready", "dead", "ready", "duplicate"]);
-  expect((await storedRecords(queue)).at(-1).version).toBe(9);
   queue = await queue.restart();
   const refs = await Promise.all(["dead", "running", "twice", "unknown"].map((id) => queue.refOf(id)));
   expect(refs).toEqual([dead.ref, unread, later, null]);
@@ -63,7 +84,8 @@ test("jobs from before the switch keep the old rule, and then hold their ids", a
 test("while the ids cannot be read, the source waits and a lookup fails, and after a crash the queue reads only the rest", async () => {
   const jobCount = 12_000;
   await using cluster = new PayloadCluster();
-  let queue = await startBesideOlderNode(cluster);
+  using release = new EarlierRelease(cluster);
+  let queue = await release.createQueue();
   const dueAt = { name: "pico-deliver-at", value: String(cluster.clock.nowMs() + DAY_MS) };
   for (let first = 0; first < jobCount; first += 1000) {
     const ids = Array.from({ length: 1000 }, (_, at) => ({ name: "pico-message-id", value: `job-${first + at}` }));
@@ -83,7 +105,7 @@ test("while the ids cannot be read, the source waits and a lookup fails, and aft
       };
     }),
   );
-  await upgrade(queue);
+  queue = await release.upgrade(queue);
   const repeat = await queue.post({ id: `job-${jobCount - 1}` });
   expect((await cluster.during(queue.describe())).stalled).toContain("the store is down");
   expect(await queue.errorOf("GET", `/ref?id=job-${jobCount - 1}`)).toStartWith("503 the queue starts no new jobs until it has read");
@@ -99,7 +121,8 @@ test("while the ids cannot be read, the source waits and a lookup fails, and aft
 
 test("a corrupt record of a delayed job does not stop the source, and only lookups that find nothing fail", async () => {
   await using cluster = new PayloadCluster();
-  const queue = await startBesideOlderNode(cluster);
+  using release = new EarlierRelease(cluster);
+  let queue = await release.createQueue();
   await queue.post({ id: "damaged", delayMs: DAY_MS });
   const intact = await queue.post({ id: "intact", delayMs: DAY_MS });
   await queue.describe();
@@ -114,7 +137,7 @@ test("a corrupt record of a delayed job does not stop the source, and only looku
       };
     }),
   );
-  await upgrade(queue);
+  queue = await release.upgrade(queue);
   const ready = await queue.post();
   expect([await queue.refOf("intact"), await queue.refsReceived()]).toEqual([intact, [ready]]);
   expect(await queue.errorOf("GET", "/ref?id=damaged")).toStartWith("503 the queue cannot read the ids of all its waiting jobs");

@@ -1,7 +1,6 @@
 /** No worker's error reaches a reader of a job's output stream who may not view the queue, such as the holder of a signed URL. */
 import { expect, test } from "bun:test";
 import { PermanentError, PicoClient } from "../../../../src/client/index.ts";
-import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { AUTH, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../../auth/secure-cluster.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
@@ -53,12 +52,8 @@ test.each([null, { name: "run", attempt: 1 }])(
   },
 );
 
-test.each([
-  ["of this release", COMMAND_VERSION],
-  ["of an older release", COMMAND_VERSION - 1],
-])("beside a node %s, only the queue's route has a Django task's arguments and worker", async (_, version) => {
+test("only the queue's route has a Django task's arguments and worker", async () => {
   await using cluster = new PayloadCluster();
-  await cluster.start(2, version);
   const queue = await JobRequests.create(cluster);
   const ref = await queue.post({ output: true });
   const stream = await queue.openOutput(ref);
@@ -172,17 +167,6 @@ test("a change of the setting applies to earlier events, and the outputs of a de
   expect(await queue.eventsOf(stream)).toEqual([HIDDEN]);
   expect((await cluster.during(queue.fetch("DELETE", "?keepSource=true"))).ok).toBe(true);
   expect((await queue.eventsOf(stream))[0]).toEqual(HIDDEN);
-});
-
-test("beside an older node, which hides nothing from readers, errors are not stored", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, COMMAND_VERSION - 1);
-  const queue = await JobRequests.create(cluster);
-  const ref = await queue.post({ output: true });
-  await queue.openOutput(ref);
-  await queue.rejectAll();
-  await endOf(queue, ref);
-  expect(await queue.call("GET", `/messages/${ref}/output?from=0`)).toMatchObject({ events: [HIDDEN], end: WHOLE });
 });
 
 /** Returns a job's output with two errors among its events, and tokens that may and may not view its queue. */

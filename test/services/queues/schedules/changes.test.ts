@@ -1,6 +1,5 @@
 /** `PATCH /schedules/{name}`, and the precondition that it rests on. */
 import { expect, test } from "bun:test";
-import { FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 
@@ -34,13 +33,4 @@ test("a change does not bring back a schedule that is deleted at the same time",
   await queue.call("PUT", SCHEDULE, { everyMs: 60_000, ...JOB });
   await Promise.allSettled([queue.call("PATCH", SCHEDULE, { body: "summary" }), queue.call("DELETE", SCHEDULE)]);
   expect((await queue.call("GET", "/schedules")).schedules).toEqual([]);
-});
-
-test("a change is refused while a node is live that would ignore its precondition", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, FLOOR_VERSION);
-  const queue = await JobRequests.create(cluster, {});
-  await queue.call("PUT", SCHEDULE, { everyMs: 60_000, ...JOB });
-  await expect(queue.call("PATCH", SCHEDULE, { body: "summary" })).rejects.toThrow("cannot be used yet: node 2 runs an older version");
-  expect(await queue.call("GET", SCHEDULE)).toMatchObject(JOB);
 });

@@ -33,8 +33,7 @@ export class IdIndexer {
   constructor(private readonly context: QueueContext) {}
 
   get pausesSource(): boolean {
-    const { state } = this.context;
-    return state.config.idIndex === undefined && state.keepsUnfinishedIds;
+    return this.context.state.config.idIndex === undefined;
   }
 
   get isRunning(): boolean {

@@ -30,7 +30,6 @@ export function noteUnfinishedId(
   ownDigest: string | null = null,
 ): boolean {
   const { state } = context;
-  if (!state.keepsUnfinishedIds) return false;
   const isRedriven = !state.isSource(position.streamId);
   const job: SentJob = isRedriven ? fromDeadLetter(stored) : { record: stored, segmentId: state.segmentIdOf(position.streamId) };
   const { record } = job;

@@ -32,11 +32,11 @@ import type {
   Received,
   ReceivedFromMany,
   ReceiveRequest,
+  Settled,
   Settlement,
   SharedReceiveRequest,
   SizeLimit,
 } from "../../definitions/queue-service.ts";
-import { fromSettleReply, type SettleReply } from "../../definitions/settle-reply.ts";
 import { type AbandonedCalls, leasesInDoubt } from "./abandoned-calls.ts";
 import type { Interrupts } from "./interrupts.ts";
 import { awaitUnlessLate } from "./late-calls.ts";
@@ -63,7 +63,7 @@ export interface SharedReceiveDeps extends OfferSearchDeps, LostInManyDeps {
   readonly interrupts: Interrupts;
   readonly countReady: OwnerCall<[CountRequest], ReadyCount>;
   readonly receive: OwnerCall<[ReceiveRequest], Received>;
-  readonly settle: OwnerCall<[Settlement], SettleReply>;
+  readonly settle: OwnerCall<[Settlement], Settled>;
 }
 
 /** The queues of a request, and the part of its settlement for each. */
@@ -409,7 +409,7 @@ export class SharedReceive {
 
   async #settle(queueId: number, settlement: Settlement): Promise<Received | null> {
     const done = await this.deps.settle(queueId, [settlement]);
-    return done === null ? null : { messages: [], ...fromSettleReply(done.result) };
+    return done === null ? null : { messages: [], ...done.result };
   }
 
   /** If a release fails, it is repeated for a request with an id. Otherwise its job is delivered again once its lease expires. */

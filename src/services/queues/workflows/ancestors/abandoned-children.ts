@@ -6,7 +6,6 @@
  * The children's queue asks the parents' queue, which reads the parents' steps, and asks in turn about their own parents.
  */
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
-import { supports } from "../../../../metadata/commands/features.ts";
 import { requireCurrentView } from "../../../../metadata/log/refresh-view.ts";
 import { formatRef, isSameOrigin, type JobOrigin, parseRef, refPrefixOf } from "../../../../wire/jobs.ts";
 import type { QueueContext } from "../../core/context.ts";
@@ -67,7 +66,7 @@ export class AbandonedChildren {
 
   /** Tells for each job of this queue whether it is abandoned. Throws if the queue of a parent is unavailable. */
   async check(jobs: readonly SentJob[], generation = 1): Promise<boolean[]> {
-    if (generation > ANCESTORS_MAX || !supports(this.context.view, "abandonedChildren")) return jobs.map(() => false);
+    if (generation > ANCESTORS_MAX) return jobs.map(() => false);
     const questions = jobs.flatMap((job, at) => this.#questionsAbout(job, at));
     const verdicts = jobs.map(() => false);
     for (const { at } of questions) verdicts[at] = true;

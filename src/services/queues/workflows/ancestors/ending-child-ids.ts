@@ -81,7 +81,7 @@ export class EndingChildIds {
   #childrenIn(records: readonly StoredRecord[]): NewChild[] {
     const { state } = this.context;
     const children: NewChild[] = [];
-    if (state.config.settings.deduplicationMs === 0 || !state.keepsUnfinishedIds) return children;
+    if (state.config.settings.deduplicationMs === 0) return children;
     for (const [index, record] of records.entries()) {
       const parent = record.headers.length === 0 ? null : callerOf(record);
       if (parent === null || hasChildId(record, parent)) continue;

@@ -18,7 +18,9 @@ import type { StepStreams } from "./step-streams.ts";
 const DELAY_MS_MIN = 1000;
 /** The jobs that are put back become ready again at least this far apart. That bounds the work, however many they are. */
 const SPACING_MS = 2;
-const NEEDS_NEWER_WORKER = "the job waits for a newer worker, because those of 0.10.0 cannot replay its failed steps; upgrade the workers";
+/** The error is stored with the job, and other releases give other reasons after these words. */
+const WAITS_FOR_WORKER = "the job waits for a newer worker";
+const NEEDS_NEWER_WORKER = `${WAITS_FOR_WORKER}, because a receive without stepsVersion ${STEPS_VERSION} cannot replay its failed steps`;
 
 export class StepsVersionGate {
   /** The monotonic time at which the job that was put back last is due. */
@@ -90,6 +92,6 @@ export class StepsVersionGate {
   #forgetWait(entry: Entry): void {
     const { details } = this.context.state;
     const known = details.of(entry);
-    if (known?.error === NEEDS_NEWER_WORKER) details.set(entry, { ...known, error: null });
+    if (known?.error?.startsWith(WAITS_FOR_WORKER) === true) details.set(entry, { ...known, error: null });
   }
 }

@@ -1,10 +1,8 @@
 /** The records about a step's failures, and what a job shows of them. */
 import { describe, expect, test } from "bun:test";
-import { FLOOR_VERSION } from "../../../../../src/metadata/commands/floor.ts";
 import { fromStepRecord, toStepRecord } from "../../../../../src/services/queues/workflows/steps/step-format.ts";
 import { STEP_RECORDS_MAX } from "../../../../../src/wire/jobs.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
-import { JobRequests } from "../../job-requests.ts";
 import { exchange, failure, leasedJob, NEW_WORKER, storeAll } from "./failing-jobs.ts";
 
 const REOPENED = { type: "reopened", name: "ship" };
@@ -162,29 +160,6 @@ test("a failure needs a current lease", async () => {
   await queue.settle({ release: [job.receipt] });
   for (const type of ["retry", "failed"])
     expect(await exchange(queue, job, 0, failure(type, 1))).toMatchObject({ stored: false, status: "stale" });
-});
-
-test.each([
-  ["retry", "delayed"],
-  ["failed", "dead"],
-])("while a node of the floor release is live, a step's %s record fails the job's attempt instead", async (type, state) => {
-  await using cluster = new PayloadCluster();
-  const older = new JobRequests(cluster, await cluster.start(1, FLOOR_VERSION));
-  await older.call("PUT", "", { attemptsMax: 3 });
-  const ref = await older.post();
-  const job = await older.receiveOne(NEW_WORKER);
-  const step = failure(type, 1);
-  expect((await older.call("POST", "/steps", { requests: [{ ref, receipt: job.receipt, from: 0, step }] })).responses).toEqual([
-    { status: "alone" },
-  ]);
-  expect(await exchange(older, job, 0, step)).toMatchObject({ status: "stale", stored: false });
-  const error = expect.stringContaining("until every node is upgraded");
-  expect(await older.job(ref)).toMatchObject({ state, attempts: 1, failedStep: step.name, error });
-  expect((await older.call("GET", `/messages/${ref}/steps`)).steps).toEqual([]);
-
-  const upgraded = await older.restart();
-  await upgraded.call("POST", `/messages/${ref}/retry`);
-  await storeAll(upgraded, await upgraded.receiveOne(NEW_WORKER), [failure("failed", 1)]);
 });
 
 test("a finished job's summary has each attempt, from the end of its backoff", async () => {

@@ -89,8 +89,8 @@ test("workers get the marks of records back, alone and in a batch, and the list 
     { ...CHARGE, seen: 0, outer: "pay" },
     { ...WAIT, seen: 0 },
   ];
-  expect(await batch(0, marked[0])).toMatchObject({ stored: true, takesMarks: true });
-  expect(await exchange(queue, message, 1, marked[1])).toMatchObject({ stored: true, takesMarks: true });
+  expect(await batch(0, marked[0])).toMatchObject({ stored: true });
+  expect(await exchange(queue, message, 1, marked[1])).toMatchObject({ stored: true });
   expect((await exchange(queue, message, 0)).steps).toEqual(withTimes(marked));
   expect((await batch(0)).steps).toEqual(withTimes(marked));
   expect((await queue.call("GET", `/messages/${ref}/steps`)).steps).toEqual(withTimes([CHARGE, WAIT]));
