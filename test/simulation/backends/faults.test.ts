@@ -159,6 +159,29 @@ test("a file whose creation was interrupted by a power cut is absent or too shor
   expect([...seen].sort()).toEqual(["absent", "short"]);
 });
 
+test.each<[string, (directory: SimLocalDirectory) => Promise<unknown>, string[]]>([
+  ["nothing", async () => {}, ["absent", "back"]],
+  ["a creation", (directory) => directory.create("wal-2", 4096), ["absent"]],
+  ["the removal of another file", (directory) => directory.remove("wal-2"), ["absent"]],
+  ["a sync of the directory", (directory) => directory.sync(), ["absent"]],
+])("a power cut can undo a killed process's removal only until the directory is synced: after %s", (_what, operate, expected) => {
+  const seen = new Set<string>();
+  for (let seed = 0; seed < 20; seed++) {
+    const { world, disk, openAs } = directoryAt(String(seed));
+    const { process, directory } = openAs("incarnation 1");
+    settle(world, directory.create("wal-1", 4096));
+    world.breakpoints.arm(process, 2, () => process.die("kill"));
+    directory.remove("wal-1").catch(() => {});
+    while (world.scheduler.step());
+    expect([process.isDead, disk.entries.size]).toEqual([true, 0]);
+
+    settle(world, operate(openAs("incarnation 2").directory));
+    disk.losePower();
+    seen.add(disk.entries.has("wal-1") ? "back" : "absent");
+  }
+  expect([...seen].sort()).toEqual(expected);
+});
+
 test("a failed sync is reported once, and a write to that file afterwards fails the run", () => {
   const { world, openAs } = directoryAt("1", { ...NO_DISK_FAULTS, syncFailChance: 1 });
   const file = fileOf(settle(world, openAs("incarnation 1").directory.create("wal-1", 4096)));

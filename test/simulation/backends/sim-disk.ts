@@ -100,6 +100,16 @@ export class SimDisk {
     readonly prng: Prng,
   ) {}
 
+  /** Makes every creation and removal so far durable, whichever process made it. */
+  syncDirectory(): void {
+    this.durableEntries = new Map(this.entries);
+  }
+
+  /** The removed files that a power cut can bring back, by name. */
+  unsyncedRemovals(): [string, SimInode][] {
+    return [...this.durableEntries].filter(([name, inode]) => this.entries.get(name) !== inode);
+  }
+
   /** An unsynced creation or removal may or may not have happened. */
   losePower(): void {
     const names = [...new Set([...this.entries.keys(), ...this.durableEntries.keys()])].sort();

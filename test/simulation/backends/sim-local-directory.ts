@@ -62,7 +62,7 @@ export class SimLocalDirectory implements WalDirectory {
     });
     await this.call(`sync ${name}`, () => {
       inode.storeAll();
-      this.disk.durableEntries.set(name, inode);
+      this.disk.syncDirectory();
     });
     return new SimFile(name, inode, this.#fileDeps());
   }
@@ -88,9 +88,11 @@ export class SimLocalDirectory implements WalDirectory {
     await this.call(`remove ${name}`, () => {
       this.disk.entries.delete(name);
     });
-    await this.call("sync directory", () => {
-      this.disk.durableEntries.delete(name);
-    });
+    await this.sync();
+  }
+
+  sync(): Promise<void> {
+    return this.call("sync directory", () => this.disk.syncDirectory());
   }
 
   #fileDeps(): SimFileDeps {

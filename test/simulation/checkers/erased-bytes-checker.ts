@@ -73,8 +73,8 @@ export class ErasedBytesChecker {
     for (const { key, bytes } of [...bucket.temporaryFiles.abandoned, ...fileRoot.temporaryFiles.abandoned])
       add("temporary file", key, bytes);
     for (const { disk } of nodes) {
-      for (const [name, inode] of disk.entries) {
-        // A power cut brings back the contents that were last synced.
+      // A power cut brings back what was last synced, including a file whose removal was not.
+      for (const [name, inode] of [...disk.entries, ...disk.unsyncedRemovals()]) {
         places.push({
           kind: "WAL file",
           key: `${disk.name}/${name}`,
