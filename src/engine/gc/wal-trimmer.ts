@@ -139,6 +139,7 @@ export class WalTrimmer {
     for (const registration of await this.#endedWithSegments()) this.requestTrim(registration, ALL_NUMBERS);
     await this.trimNow();
     const hasOldBytes = (await wal.hasOldFiles?.()) ?? (await wal.list(own, 0)).some((number) => number <= upTo);
+    // This listing comes last, because it also makes the deletes durable on which the one above relies.
     return !hasOldBytes && (await this.#endedWithSegments()).length === 0;
   }
 

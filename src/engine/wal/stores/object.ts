@@ -13,7 +13,7 @@
 
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, SEGMENTS_IN_FLIGHT_OBJECT } from "../../../domain/limits.ts";
-import { type ListedObject, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
+import { type ListedObject, type ListOptions, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import { decodeSegment, TOMBSTONE_BYTES } from "../segment-format.ts";
 import { ALL_NUMBERS, type CopyMarks, copyMarkKey, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
@@ -69,16 +69,17 @@ export class ObjectWal implements WalStore {
   }
 
   registrationsWithSegments(): Promise<readonly RegistrationName[]> {
-    return this.#registrationsWith(({ key, sizeBytes }) => sizeBytes !== TOMBSTONE_BYTES && NUMBERED.test(key), []);
+    return this.#registrationsWith(({ key, sizeBytes }) => sizeBytes !== TOMBSTONE_BYTES && NUMBERED.test(key), [], { isDurable: true });
   }
 
   async #registrationsWith(
     matches: (object: ListedObject) => boolean,
     known: readonly RegistrationName[],
+    options: Pick<ListOptions, "isDurable"> = {},
   ): Promise<readonly RegistrationName[]> {
     const names = new Map<string, RegistrationName>();
     const listings = listingsBeyond(this.#clusterPrefix, known).map(async ({ prefix, after }) => {
-      for await (const object of listAll(this.objects, prefix, OBJECT_LIST_LIMIT_MAX, after)) {
+      for await (const object of listAll(this.objects, prefix, OBJECT_LIST_LIMIT_MAX, after, options)) {
         if (!matches(object)) continue;
         const { key } = object;
         const match = /^(-?\d+)\/(\d+)\//.exec(key.slice(this.#clusterPrefix.length));

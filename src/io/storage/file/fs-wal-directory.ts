@@ -134,6 +134,10 @@ export class FsWalDirectory implements WalDirectory {
     });
   }
 
+  sync(): Promise<void> {
+    return withFileErrors("sync", this.path, () => syncDirectory(this.path));
+  }
+
   async #watched(name: string, path: string, sizeBytes: number, handle: FileHandle): Promise<WalFile> {
     await this.watch?.addOpenFile(path, sizeBytes);
     return new FsWalFile(name, path, sizeBytes, handle, () => this.watch?.remove(path));

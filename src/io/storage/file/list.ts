@@ -14,12 +14,12 @@ import { errnoOf, isPathMissing } from "./errors.ts";
 /** Concurrent `stat` calls per page. */
 const STAT_CONCURRENCY = 32;
 
-/** Called for each empty directory that the walk finds. */
-type OnEmpty = (directory: string) => void;
+/** Called for each directory that the walk reads. A missing one counts as empty. */
+type OnRead = (directory: string, isEmpty: boolean) => void;
 
 interface Tree {
   readonly root: string;
-  readonly onEmpty: OnEmpty;
+  readonly onRead: OnRead;
   /** Whether a file or directory with this name can be part of a key. */
   readonly isSegment: (name: string) => boolean;
 }
@@ -30,12 +30,12 @@ export async function listFiles(
   prefix: string,
   after: string | null,
   limit: number,
-  onEmpty: OnEmpty = () => {},
+  onRead: OnRead = () => {},
   isSegment: (name: string) => boolean = isKeySegment,
 ): Promise<ListPage> {
   const keys: string[] = [];
   const top = prefix.slice(0, prefix.lastIndexOf("/") + 1);
-  for await (const key of walk({ root, onEmpty, isSegment }, top, prefix, after)) {
+  for await (const key of walk({ root, onRead, isSegment }, top, prefix, after)) {
     keys.push(key);
     if (keys.length > limit) break;
   }
@@ -61,7 +61,7 @@ async function* walk(tree: Tree, base: string, prefix: string, after: string | n
 }
 
 /** Returns a directory's entries in key order, with `/` appended to subdirectories. Returns none if the directory does not exist. */
-async function readEntries({ root, onEmpty, isSegment }: Tree, base: string): Promise<readonly string[]> {
+async function readEntries({ root, onRead, isSegment }: Tree, base: string): Promise<readonly string[]> {
   if (
     base
       .split("/")
@@ -74,7 +74,7 @@ async function readEntries({ root, onEmpty, isSegment }: Tree, base: string): Pr
     if (isPathMissing(error) && base !== "") return [];
     throw error;
   });
-  if (entries.length === 0) onEmpty(directoryOf(base));
+  onRead(directoryOf(base), entries.length === 0);
   const names: string[] = [];
   for (const entry of entries) {
     // Skip temporary and unrelated files, whose names are not valid key segments.

@@ -39,4 +39,6 @@ export interface WalDirectory {
   truncate(name: string, sizeBytes: number): Promise<void>;
   /** Resolves when the file is deleted and the directory is synced. A missing file is not an error. */
   remove(name: string): Promise<void>;
+  /** Makes all removals so far durable. Until then, a power cut can bring back a file that `list` has left out. */
+  sync(): Promise<void>;
 }

@@ -24,7 +24,7 @@ export async function deleteUnlistedFiles(
     isDataOrAvroFile(directory.key, key) && !hasErasureMark(key, table.erasureMark ?? "") && !listed.has(key);
   let after: string | null = null;
   do {
-    const page = await store.list(`${directory.key}/`, { after, limit: OBJECT_DELETE_KEYS_MAX });
+    const page = await store.list(`${directory.key}/`, { after, limit: OBJECT_DELETE_KEYS_MAX, isDurable: true });
     const keys = page.objects.map(({ key }) => key).filter(isUnlisted);
     if (keys.length > 0 && !(await mayDelete())) return false;
     await deleteAll(store, keys);

@@ -1,5 +1,5 @@
 /** Counts the outcomes of an object store's reads and creates, separately, because a store may serve one kind and not the other. */
-import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../../io/storage/object-store.ts";
+import type { DeleteOutcome, Digest, ListOptions, ListPage, ObjectStore, StoredDigest } from "../../../io/storage/object-store.ts";
 
 class CallCounter {
   pendingCount = 0;
@@ -54,7 +54,7 @@ export class CountedStore implements ObjectStore {
     return this.store.digest(key);
   }
 
-  list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
+  list(prefix: string, options: ListOptions): Promise<ListPage> {
     return this.store.list(prefix, options);
   }
 

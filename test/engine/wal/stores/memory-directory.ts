@@ -74,6 +74,10 @@ export class MemoryDirectory implements WalDirectory {
     this.files.delete(name);
   }
 
+  async sync(): Promise<void> {
+    // A removal is durable at once here. The simulator's disk has those that are not.
+  }
+
   #open(name: string, inode: Inode): WalFile {
     return {
       name,

@@ -85,6 +85,18 @@ describe("file object store", () => {
     expect(await temporaries()).toEqual(["recent"]);
   });
 
+  test("only a durable listing syncs the directories from which a killed process may have deleted", async () => {
+    for (const key of ["a/b/1", "a/b/2", "a/c/1", "other/1"]) await store.create(key, bytesOf("x"));
+    for (const key of ["a/b/1", "a/c/1"]) await fs.unlink(join(folder.path, key));
+    using entries = watchEntries();
+    await store.list("a/b/", { after: null, limit: 10 });
+    expect(entries.synced).toEqual([]);
+
+    const { objects } = await store.list("a/", { after: null, limit: 10, isDurable: true });
+    expect(objects.map(({ key }) => key)).toEqual(["a/b/2"]);
+    expect(entries.synced.toSorted()).toEqual(["", "a", "a/b", "a/c"].map((directory) => join(folder.path, directory)));
+  });
+
   test("never lists temporary files, and open removes only the old ones", async () => {
     await store.create("a", bytesOf("x"));
     const [old, young] = ["old", "young"].map((name) => join(folder.path, "~temporary", name)) as [string, string];

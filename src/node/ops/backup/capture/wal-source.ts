@@ -140,5 +140,6 @@ function readOnlyDirectory(directory: FsWalDirectory): WalDirectory {
     create: rejectWrite,
     truncate: rejectWrite,
     remove: rejectWrite,
+    sync: rejectWrite,
   };
 }
