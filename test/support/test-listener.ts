@@ -33,7 +33,6 @@ export interface TestListenerOptions {
   readonly bodies?: RequestBodies;
   readonly work?: WorkQueue;
   readonly gate?: OwnershipGate;
-  readonly tagsEventIds?: () => boolean;
   readonly observers?: NonNullable<ProtocolContext["observers"]>;
   /** @default every stream is served here */
   readonly router?: ProtocolContext["router"];
@@ -70,8 +69,7 @@ export function testContext(
     committed: NOTHING_COMMITTED,
     access: "auth_off",
     isReady: () => true,
-    tagsEventIds: () => true,
-    eventTimes: { isSupported: () => true, requireSupport: () => {}, admit: (_name, records) => records },
+    eventTimes: { admit: (_name, records) => records },
     clock,
     random: systemRandom,
     log: collectedLog,

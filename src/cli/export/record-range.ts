@@ -17,8 +17,7 @@ import { PART_FLAGS, partRequired, readPart } from "../streams/part-flags.ts";
 import { LAST_FLAG, POSITION_FLAG, parseTime, readStart, SINCE_FLAG } from "../streams/read-flags.ts";
 import type { SegmentRecord } from "./segment-files.ts";
 
-/** During a rolling upgrade, any page may come from a node of 0.10.0, whose binary pages silently lack the event times. */
-const PAGE_OPTIONS = { live: "off", bytesMax: CLI_PAGE_BYTES, withEventTimes: true, decode: true } as const;
+const PAGE_OPTIONS = { live: "off", bytesMax: CLI_PAGE_BYTES, decode: true } as const;
 
 export const RANGE_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--from", "SEQUENCE", "start at this sequence number", "the oldest record"),

@@ -37,15 +37,14 @@ type FormatParameters =
 export class PageFormat<SomeRecord extends PicoRecord> {
   /** The parameter of requests for JSON. */
   readonly decode: "text" | "fields" | undefined;
-  #isJson: boolean;
+  #isJson = false;
 
   constructor(
     private readonly readBinary: (body: Uint8Array) => SomeRecord[],
     private readonly readJson: (text: string) => SomeRecord[],
-    { withEventTimes = false, decode = false }: PicoPageOptions,
+    { decode = false }: PicoPageOptions,
   ) {
     this.decode = decode === true ? "text" : decode || undefined;
-    this.#isJson = withEventTimes;
   }
 
   async read(

@@ -16,8 +16,6 @@ export interface PicoPageOptions {
   readonly recordsMax?: number;
   /** Maximum total size of keys, headers and bodies. @default the server's setting, normally 65536 */
   readonly bytesMax?: number;
-  /** Uses a slower encoding, in which a server of release 0.10.0 also returns `eventTimeMs`. Later servers always do. @default false */
-  readonly withEventTimes?: boolean;
   /** Also reads each record's `decoded`, in a stream with a `valueFormat` or a `keyFormat`. `"fields"` adds the schemas' types. @default false */
   readonly decode?: boolean | "fields";
 }

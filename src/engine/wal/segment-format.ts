@@ -7,7 +7,7 @@
  *     8     4  magic "PICW"
  *    12     2  version: 1; 2 allows partition counts (`entry.ts`), 3 payload references, 4 create times and Kafka producers,
  *                5 wrapped batches and transactions, 6 gaps, 7 the senders of queues, 8 additional slots and keys of producers.
- *                A segment is written with the highest that all nodes read, a tombstone with 1
+ *                A segment is written with the highest, a tombstone with 1
  *    14     1  kind: 1 segment, 2 tombstone
  *    15     1  reserved, 0
  *    16     4  node id, signed
@@ -40,8 +40,6 @@ export const TOMBSTONE_BYTES = SEGMENT_HEADER_BYTES + TOMBSTONE_BODY_BYTES;
 
 const MAGIC = 0x50494357;
 const VERSION_MAX = 8;
-/** The highest version that a node without the feature `manyProducers` reads. */
-const VERSION_BEFORE_MANY_PRODUCERS = 7;
 const KIND_AT = 14;
 const KIND_SEGMENT = 1;
 const KIND_TOMBSTONE = 2;
@@ -73,8 +71,8 @@ export function reserveSegmentHeader(out: ByteWriter): void {
 }
 
 /** Fills the reserved header in front of the body that is already in `bytes`. */
-export function encodeSegmentHeader(bytes: Uint8Array, marks: SegmentMarks, allowsManyProducers = false): void {
-  writeHeader(bytes, allowsManyProducers ? VERSION_MAX : VERSION_BEFORE_MANY_PRODUCERS, KIND_SEGMENT, marks);
+export function encodeSegmentHeader(bytes: Uint8Array, marks: SegmentMarks): void {
+  writeHeader(bytes, VERSION_MAX, KIND_SEGMENT, marks);
 }
 
 /** Encodes the tombstone that `takenBy` writes at `marks.number`. */

@@ -36,7 +36,7 @@ export class RetentionPreview {
 
   constructor(private readonly deps: RetentionPreviewDeps) {
     const count = (entry: StreamEntry, retention: Retention) => this.#countHere(entry, retention);
-    this.#countAtOwner = readOnly(defineOwnerCall(deps, "retention preview", count, { since: 17 }));
+    this.#countAtOwner = readOnly(defineOwnerCall(deps, "retention preview", count));
   }
 
   /** Throws `not_found` for an unknown name. */

@@ -6,7 +6,7 @@
  *           the values of those members, in the order in which they occur
  *
  * A request has the member `type`. A member named `error` is a `PicoError` or null.
- * The event times of records are the JSON member `eventTimes` next to `records`, which a node that does not know them ignores.
+ * The event times of records are the JSON member `eventTimes` next to `records`.
  */
 
 import { JSON_VALUES_MAX } from "../../domain/limits.ts";

@@ -20,7 +20,7 @@ export interface SearchState {
 }
 
 const FIELDS = ["total", "partitionCount", "searched", "skipped", "rank", "streamId", "offset", "end"] as const;
-/** A cursor has one count more than there are reasons, because a node of 0.10.0 continues no other. A new reason can take that place. */
+/** Any node may continue a cursor, so their length is fixed. There is one more count than reasons, whose place a new reason can take. */
 const COUNT_PLACES = 10;
 const NUMBER = /^\d{1,15}$/;
 

@@ -2,30 +2,21 @@
 import { type NewRecords, PackedRecords } from "../../engine/records/packed-records.ts";
 import { hasEventTime, latestEventTimeMs, type NewRecord } from "../../engine/records/record.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { requireFeature, supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { formatTimestamp } from "../../wire/rfc3339.ts";
 import { optionOf } from "../../wire/stream-settings.ts";
 
 export interface EventTimeRules {
-  /** False while a live node would drop an event time. */
-  isSupported(): boolean;
-  /** Throws `unavailable` unless `isSupported`. */
-  requireSupport(): void;
-  /** Returns the records as the stream or topic `name` stores them. Throws like `requireSupport`, or `bad_request` for a future time. */
+  /** Returns the records as the stream or topic `name` stores them. Throws `bad_request` for a future time. */
   admit<Records extends NewRecords>(name: string, records: Records): Records | readonly ElementOf<Records>[];
 }
 
 type ElementOf<Records> = Records extends readonly (infer Sent)[] ? Sent : never;
 
 export function eventTimeRules(metadata: Pick<Metadata, "view" | "databaseNowMs">): EventTimeRules {
-  const requireSupport = (): void => requireFeature(metadata.view, "eventTimes");
   return {
-    isSupported: () => supports(metadata.view, "eventTimes"),
-    requireSupport,
     admit(name, records) {
       if (records instanceof PackedRecords || !records.some(hasEventTime)) return records;
-      requireSupport();
       const { view } = metadata;
       // A stream that the request creates has the defaults.
       const settings = (view.topics.byName(name) ?? view.streamByName(name))?.settings ?? {};

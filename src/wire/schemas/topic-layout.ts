@@ -74,7 +74,6 @@ export const Layout = t.Object(
     omittedSegments: Count("Older sealed segments that are not listed"),
     segments: t.Array(Segment, { description: "The active and the newest sealed segments, by ascending id" }),
     decisions: t.Array(Decision, { description: "The latest splits and merges, including skipped ones, newest first" }),
-    listsStoredParts: t.Optional(t.Boolean({ description: "The error `fenced` lists the `parts` that other segments have stored" })),
     hotKeys: t.Optional(
       t.Array(HotKey, { description: "The keys that carry more than half of an overloaded segment's load. Only with `hotKeys=true`" }),
     ),

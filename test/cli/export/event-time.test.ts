@@ -39,27 +39,6 @@ test.each([1, 2])(
   180_000,
 );
 
-test("pico export keeps the event times if a node of 0.10.0 responds, which leaves them out of binary pages", async () => {
-  await using folder = await makeTemporaryFolder();
-  await using node = await startKafkaNode({ ...settingsIn(folder.path, 1), auth: { isRequired: false, bootstrapToken: null } });
-  const stream = new PicoClient({ url: node.http.pico }).stream("/clicks");
-  await stream.create();
-  await stream.append({ body: "a", eventTimeMs: 1_700_000_000_123 });
-  await using olderNode = Bun.serve({
-    hostname: "127.0.0.1",
-    port: 0,
-    fetch(request) {
-      const { pathname, searchParams } = new URL(request.url);
-      searchParams.delete("event_times");
-      return fetch(`${node.http.pico}${pathname}?${searchParams}`, { method: request.method });
-    },
-  });
-  const self = Object.assign(new FakeProcess({ environment: { PICO_ENDPOINT: olderNode.url.origin } }), { workingDirectory: folder.path });
-  expect(await runProgram(["export", "/clicks", "--format", "jsonl", "-o", "lake"], self)).toBe(0);
-  const paths = [...new Bun.Glob("lake/**/*.jsonl").scanSync({ cwd: folder.path, absolute: true })];
-  expect(paths.map((path) => JSON.parse(readFileSync(path, "utf8")).event_time)).toEqual(["2023-11-14T22:13:20.123Z"]);
-}, 180_000);
-
 test("event times travel between nodes, and leave the encoding of the records as it is", () => {
   const replyOf = (eventTimeMs?: number): PeerReply<"read"> => {
     const record = { key: null, headers: [], body: Uint8Array.of(1), offset: 0, timestampMs: 9 };

@@ -130,19 +130,6 @@ describeInBrowser("what the dashboard leaves out", () => {
     }
   });
 
-  pageTest("the id box stops at the first queue that needs an upgrade", async () => {
-    for (let at = 0; at < 6; at++) await call("PUT", `/_sys/queues/old-${at}`, {});
-    let askedCount = 0;
-    dashboard.expectFailures(/status of 503/);
-    await page.route(/\/ref\?/, (route) => {
-      askedCount += 1;
-      return route.fulfill({ status: 503, headers: { "retry-after": "60" }, json: { error: "unavailable", message: "upgrade node 2" } });
-    });
-    await visit("#/queues?id=order-9");
-    await page.getByRole("alert").getByText("upgrade node 2").waitFor();
-    expect(askedCount).toBeLessThan(6);
-  });
-
   pageTest("the delete of a queue says what becomes of the outputs if its source is shared, or gone", async () => {
     await call("PUT", "/_sys/queues/mail", {});
     await call("PUT", "/_sys/queues/copy", { source: "/mail" });

@@ -9,6 +9,7 @@ export function expectedResponses(sampleName: string, recorded: object): object 
     if (member === "files" && value === "parquet" && SAMPLES_WITH_TABLE.test(sampleName)) return "iceberg";
     // No recorded description has this turned off, so each has the default, which was false in 0.10.0.
     if (member === "hideErrors") return true;
+    if (member === "listsStoredParts") return undefined;
     return value;
   });
 }

@@ -129,7 +129,7 @@ export const RELEASES = [
   },
   {
     name: "0.11.0",
-    commit: "0e63caf9",
+    commit: "f0d59ce7",
     adds: [
       "addressedJobs",
       "adoptedColumnNames",
@@ -161,7 +161,7 @@ export const FLOOR_COMMIT = commitOf(FLOOR_RELEASE);
 
 export const RELEASE_MISSING = `the git history lacks the released commit ${FIRST_RELEASE}; use a full clone`;
 
-function commitOf(name: string): string {
+export function commitOf(name: string): string {
   const release = RELEASES.find((candidate) => candidate.name === name);
   if (release === undefined) throw new Error(`the table of releases lacks ${name}; record that release first`);
   return release.commit;

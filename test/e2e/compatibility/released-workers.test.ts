@@ -70,10 +70,8 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
       );
       await Promise.all(runs);
 
-      // The failure of a step is stored only once no old node is left, so until then only an old worker lets it kill the job.
-      const FailingClient = clients[ages.includes("old") ? 1 : 0];
       for (const port of cluster.portsFrom(1)) {
-        const queue = new FailingClient({ url: `http://127.0.0.1:${port}` }).queue(`declined-${port}`);
+        const queue = new clients[1]({ url: `http://127.0.0.1:${port}` }).queue(`declined-${port}`);
         await queue.create({ attemptsMax: 2, backoffMs: 0, leaseMs: TEST_MS });
         const job = queue.job(await queue.send("order"));
         await queue.work((message) => message.step("charge", () => Promise.reject("declined")), { untilEmpty: true, onError() {} });

@@ -111,12 +111,6 @@ describe("a token of 0.10.0", () => {
     ]);
   });
 
-  test("gets a remedy that a node of 0.10.0 accepts, because pico doctor runs before the upgrade", async () => {
-    await storeAsRelease("old-remedy", "/users/1");
-    const finding = checkTokenPrefixes(metadata.view, Date.now()).find(({ detail }) => detail.includes("old-remedy"));
-    expect(finding?.detail).toContain("before the upgrade with a token that also names what it loses");
-  });
-
   test("that loses only a queue or a group is reported too", async () => {
     await storeAsRelease("old-app", "/app");
     const urlOf = (path: string, name: string): string => `${node.pico}${path}/${encodeURIComponent(name)}`;

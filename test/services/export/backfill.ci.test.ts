@@ -44,7 +44,7 @@ test("a backfill changes a type and adds a column on every day, and counts the m
   await stage.append({ price: 0.5 });
   await stage.flush();
   await stage.setColumns("price:double,item:string", true);
-  expect(await stage.status()).toMatchObject({ backfill: { doneRecords: 0, remainingRecords: null, hasOlderNode: false } });
+  expect(await stage.status()).toMatchObject({ backfill: { doneRecords: 0, remainingRecords: null } });
   await finish(stage);
   expect(await column(stage, "price")).toEqual([10, 19.99, null, 0.5]);
   expect(await column(stage, "item")).toEqual(["tea", "tea", "tea", null]);

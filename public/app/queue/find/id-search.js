@@ -4,14 +4,11 @@
  */
 import { mapLimited } from "../../map-limited.js";
 import { listAll } from "../../pages/list-all.js";
-import { errorMessage, RequestError, waitingOutLimits } from "../../requests.js";
+import { errorMessage, waitingOutLimits } from "../../requests.js";
 import { throttled } from "../../throttle.js";
 import { listQueues } from "../api.js";
 import { loadNameResolver, parseRef, refPrefixOf } from "../refs.js";
 import { searchQueue, searchReference } from "./queue-search.js";
-
-/** A node asks for so long a wait if an operator must act, as during an upgrade. That concerns all queues. */
-const LONG_WAIT_SECONDS = 60;
 
 export class IdSearch {
   /** `{ queue, state, outcome, ref, isInTab, isInDoubt }`. `isInTab` is false for a job that only its own page can show. */
@@ -100,7 +97,7 @@ export class IdSearch {
   }
 
   async #search(queue, signal) {
-    const result = await waitingOutLimits(() => searchQueue(queue, this.id, signal)).catch(toGap);
+    const result = await waitingOutLimits(() => searchQueue(queue, this.id, signal)).catch((error) => ({ gap: errorMessage(error) }));
     signal.throwIfAborted();
     this.pending.delete(queue);
     if (result.gap === undefined) this.searchedCount += 1;
@@ -115,11 +112,4 @@ export class IdSearch {
 function byLikelihood({ stored: left }, { stored: right }) {
   const mayHoldJobs = (stored) => Number(stored?.records !== 0);
   return mayHoldJobs(right) - mayHoldJobs(left) || (right?.lastWriteAtMs ?? 0) - (left?.lastWriteAtMs ?? 0);
-}
-
-/** Throws an error that every other queue would repeat. */
-function toGap(error) {
-  const needsOperator = error instanceof RequestError && error.status === 503 && error.headers.get("retry-after") >= LONG_WAIT_SECONDS;
-  if (needsOperator) throw error;
-  return { gap: errorMessage(error) };
 }

@@ -15,13 +15,13 @@ interface PicoEvents extends PageEvents {
   chunks(page: ReadPage, json?: Chunks): Chunks;
 }
 
-export const TAGGED_EVENTS = eventsWithIds((page) => page.next + eventTagOf(page.info.streamId));
-export const UNTAGGED_EVENTS = eventsWithIds((page) => String(page.next));
-
 /** The events of a page, with their id, are encoded once for all readers at the tail. */
-function eventsWithIds(idOf: (page: ReadPage) => string): PicoEvents {
-  const shared = new PageCache((page) => encodeEvents(page, idOf(page)));
-  return { encode: (page) => shared.get(page), chunks: (page, json) => eventChunks(page, idOf(page), json) };
+const shared = new PageCache((page) => encodeEvents(page, idOf(page)));
+
+export const PICO_EVENTS: PicoEvents = { encode: (page) => shared.get(page), chunks: (page, json) => eventChunks(page, idOf(page), json) };
+
+function idOf(page: ReadPage): string {
+  return page.next + eventTagOf(page.info.streamId);
 }
 
 function encodeEvents(page: ReadPage, id: string): Uint8Array {

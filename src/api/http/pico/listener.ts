@@ -6,31 +6,22 @@ import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { Pipeline } from "../pipeline/pipeline.ts";
 import type { RouteLookup } from "../proxy/resender.ts";
 import { findRoute } from "../routes/table.ts";
-import type { ExchangeHandler } from "../server/exchange.ts";
 import { createHttpListener, type HttpListener } from "../server/listener.ts";
 import { openPicoContext } from "./context.ts";
 import { picoProtocol } from "./handler.ts";
-import { serveUnlessTimeIsLost } from "./older-nodes.ts";
 
 export function createPicoListener(base: ProtocolContext): HttpListener {
   const context = openPicoContext(base);
   const { log, clock, startGate, onInvariantBroken } = base;
   const protocol = picoProtocol(() => context, log);
   const routeOf: RouteLookup = (exchange) => findRoute("pico", exchange, base)?.route;
-  const relaying = withHandovers(base, "pico", routeOf, protocol);
-  // A stopping node relays a request without passing it to the protocol.
-  const handle: ExchangeHandler = (exchange) =>
-    base.stopping.aborted ? serveUnlessTimeIsLost(base, exchange, () => relaying.handle(exchange)) : relaying.handle(exchange);
-  const pipeline = new Pipeline(
-    { ...relaying, handle },
-    {
-      policy: originPolicyOf(base),
-      clock,
-      observer: base.observers?.pico,
-      startGate,
-      onInvariantBroken,
-    },
-  );
+  const pipeline = new Pipeline(withHandovers(base, "pico", routeOf, protocol), {
+    policy: originPolicyOf(base),
+    clock,
+    observer: base.observers?.pico,
+    startGate,
+    onInvariantBroken,
+  });
   return createHttpListener(base, pipeline.handle, (error) => {
     log.error("request failed before it reached the protocol", { error });
     return Response.json({ error: "internal", message: "the server failed; its log has the cause" }, { status: 500 });

@@ -65,11 +65,6 @@ export function packPicoBody(context: DecodeContext, exchange: Exchange, name: s
   return records instanceof Promise ? records.then(admit) : admit(records);
 }
 
-/** Decodes a body without any check that depends on its stream or its sender. */
-export function decodeUnchecked(context: DecodeContext, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
-  return decodeWith(DECODERS, context, headers, body);
-}
-
 function decodeWith<Records>(
   parsers: BatchParsers<Records>,
   context: DecodeContext,

@@ -1,7 +1,6 @@
 /** `POST /_sys/copy/{name}`: stores a part of another stream, for `pico copy`. */
 
 import { Type as t } from "@sinclair/typebox";
-import { hasEventTime } from "../../../engine/records/record.ts";
 import { parseBody } from "../../../lib/async/work-queue.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { hasOldRecords, OLD_RECORDS_OPTION } from "../../../metadata/commands/stream-options.ts";
@@ -99,8 +98,6 @@ async function copyToStream(call: CopyCall, name: string): Promise<Response> {
 async function copyByKey(call: CopyCall, topic: TopicEntry): Promise<Response> {
   const { payloads, ...part } = await readPart(call);
   if (part.keepsOffsets) throw invalidMember("append", `true, because the records of the elastic topic ${topic.name} go by key`, false);
-  // Another node may store the records.
-  if (part.records.some(hasEventTime)) call.context.eventTimes.requireSupport();
   const write = { records: part.records, producer: copyStamp(part), payloads, mimeType: null, close: false };
   const written = await writeToTopic(call.protocol, call.exchange, topic, write);
   return written instanceof Response ? written : call.respond(204);

@@ -61,7 +61,6 @@ const FILES_MEMBERS = {
             {
               doneRecords: t.Integer(),
               remainingRecords: t.Union([t.Integer(), t.Null()]),
-              hasOlderNode: t.Optional(t.Boolean({ description: "Always false. It remains for the clients that read it" })),
             },
             { description: "Only while a backfill runs: the rows that it has rewritten, and those that are left, once they are counted" },
           ),

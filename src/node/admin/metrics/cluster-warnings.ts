@@ -17,7 +17,7 @@ export class ClusterWarnings {
     private readonly activity: () => Activity,
   ) {
     // The report travels as text, because a member named `error` has a meaning between nodes.
-    this.#ask = core.peers.define("warnings", async () => ({ json: JSON.stringify(this.#readHere()) }), { since: 17 });
+    this.#ask = core.peers.define("warnings", async () => ({ json: JSON.stringify(this.#readHere()) }));
   }
 
   async read(): Promise<Omit<Warnings, "isLimited">> {

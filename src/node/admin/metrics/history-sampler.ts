@@ -28,8 +28,7 @@ type Part = {
   readonly growing: ReturnType<History["growing"]>;
   readonly dead: NamedCount[];
   readonly jobs: JobTotals;
-  /** Absent from a node of 0.10.0, which also ignores `only`. */
-  readonly groups?: { readonly sampledCount: number; readonly stalledCount: number; readonly stalled: NamedCount[] };
+  readonly groups: { readonly sampledCount: number; readonly stalledCount: number; readonly stalled: NamedCount[] };
 };
 type Whole = Omit<Part, "jobs" | "groups"> & {
   readonly jobs?: JobTotals & { readonly queueCount: number };
@@ -72,10 +71,7 @@ export class HistorySampler {
     const asked: PeerQuery = { ...query, ...(only !== undefined && { only }) };
     const replies = await askEveryNode(this.clock, this.core, {
       here: () => this.#readHere(asked),
-      elsewhere: async (to, signal) => {
-        const part = await this.#ask(to, asked, signal);
-        return only !== undefined && part.groups === undefined ? null : part;
-      },
+      elsewhere: (to, signal) => this.#ask(to, asked, signal),
     });
     const parts = replies.flatMap(({ part }) => part ?? []);
     const byTime = new Map<number, HistoryRow>();
@@ -91,7 +87,7 @@ export class HistorySampler {
     const prefix = query.kind === "queue" ? queueStreamName("") : groupStreamName("");
     const count = (only ?? this.core.metadata.view.listStreams(prefix, null, Number.POSITIVE_INFINITY)).length;
     if (query.kind === "queue") return { ...whole, jobs: { queueCount: count, ...sumOf(parts.map((part) => part.jobs)) } };
-    const groups = parts.flatMap((part) => part.groups ?? []);
+    const groups = parts.map((part) => part.groups);
     const sampledCount = groups.reduce((sum, each) => sum + each.sampledCount, 0);
     const stalledCount = groups.reduce((sum, each) => sum + each.stalledCount, 0);
     const stalled = largest(groups.flatMap((each) => each.stalled));

@@ -27,8 +27,8 @@ export interface ClusterActs {
 }
 
 interface ActsRequest {
-  /** A node of 0.10.0 does not send it. That node would show a user's name, and a group's streams, to tokens that may not see them. */
-  readonly withUsers?: boolean;
+  /** A node of 0.11.0 leaves out the names of users and the streams of groups without it. */
+  readonly withUsers: true;
 }
 
 export class ClusterAudit {
@@ -51,10 +51,7 @@ export class ClusterAudit {
   /** Call it for each core that the node opens. */
   attach(core: NodeCore): void {
     // The acts travel as text, because a member named `records` has a meaning between nodes.
-    const respond = async ({ withUsers = false }: ActsRequest) => {
-      const acts = this.log.recentActs;
-      return { json: JSON.stringify(withUsers ? acts : acts.map(({ user: _user, groupStreams: _streams, ...act }) => act)) };
-    };
+    const respond = async (_request: ActsRequest) => ({ json: JSON.stringify(this.log.recentActs) });
     this.#cluster = { core, ask: core.peers.define("recentActs", respond) };
   }
 

@@ -24,9 +24,7 @@ export function checkTokenPrefixes(view: View, nowMs: number): Finding[] {
       const lost = findUncovered(view, scope, prefix);
       if (lost === null) continue;
       const problem = `token ${JSON.stringify(id)} no longer covers ${lost}, because its prefix covers whole segments`;
-      const remedy =
-        "if it needs that, replace it before the upgrade with a token that also names what it loses, " +
-        `or afterwards with one for --prefix ${shellQuote(`${prefix}*`)}`;
+      const remedy = `if it needs that, replace it with a token for --prefix ${shellQuote(`${prefix}*`)}`;
       findings.push({ level: "warn", what: "tokens", detail: `${problem}; ${remedy}` });
     }
   }

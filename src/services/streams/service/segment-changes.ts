@@ -10,14 +10,12 @@
  */
 
 import type { HashRange } from "../../../domain/key-hash.ts";
-import { PRODUCER_SLOTS_MIN } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { emptyTailState, withDisplacedSenders } from "../../../engine/records/tail-state-format.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { whyNotGrowable } from "../../../metadata/apply/topic.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import type { Placement } from "../../../metadata/commands/topic-commands.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -58,7 +56,7 @@ export class SegmentChanges {
 
   /** The slots that the producers of a merged segment may use on this node. */
   get mergedSlotsMax(): number {
-    return supports(this.deps.metadata.view, "manyProducers") ? this.deps.producers.mergedSlotsMax : PRODUCER_SLOTS_MIN;
+    return this.deps.producers.mergedSlotsMax;
   }
 
   /** Replaces the parents with new segments. Throws `capacity_exceeded` if they would have too many producers. */

@@ -6,7 +6,6 @@ import { needsAdditionalRow } from "../../../engine/records/kafka-producers.ts";
 import { joinKeyHashes, type KeyHashes } from "../../../engine/records/producer-keys.ts";
 import { isLastingId } from "../../../engine/records/producer-slots.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { AppendRequest } from "../stream-service.ts";
@@ -27,7 +26,7 @@ export function admitProducer({ metadata, producers }: AdmissionDeps, session: S
   if (needsRow && !producers.hasRoom(session)) {
     throw unavailable(describeFullStream(session), { details: { subcode: "overloaded" } });
   }
-  if (producer === null || !supports(metadata.view, "manyProducers")) return request;
+  if (producer === null) return request;
   const addsSlots = tail.needsAdditionalSlots(producer.producerId) && producers.hasRoom(session);
   const keyHashes = keyHashesOf(metadata.view, session, request);
   if (!addsSlots && keyHashes === undefined) return request;

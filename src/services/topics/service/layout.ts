@@ -36,7 +36,6 @@ export function describeTopic(sources: LayoutSources, topic: TopicEntry, isActiv
     omittedSegments: sealed.length - newest.length,
     segments: entries.map((entry) => describeSegment(sources, entry, scaling !== null, loads)),
     decisions: topic.decisions.map((decision) => ({ ...decision, outcome: decision.children.length > 0 ? "done" : "skipped" })),
-    listsStoredParts: true,
   };
 }
 

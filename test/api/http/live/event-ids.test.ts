@@ -3,7 +3,6 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { DurableStreamsClient, PicoClient } from "../../../../src/client/index.ts";
 import { EventReader } from "../../../support/event-stream.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
-import { useServedNodes } from "../../../support/served-node.ts";
 
 type Listener = "pico" | "durableStreams";
 
@@ -197,24 +196,5 @@ describe("the TypeScript client", () => {
     await replace(name, "123");
     await grow();
     await expect(topic.read({ from })).rejects.toThrow("belongs to another topic");
-  });
-});
-
-describe("during an upgrade", () => {
-  const serve = useServedNodes();
-
-  test.each([
-    ["pico", "seq=0", "1"],
-    ["durableStreams", "offset=-1", "00000000000000000001"],
-  ] as const)("the %s listener tags no id until every node can read it", async (listener, query, position) => {
-    let isUpgraded = false;
-    const served = await serve("text/plain", { tagsEventIds: () => isUpgraded });
-    await served.append("a");
-    const url = `${served[listener]}?${query}`;
-    expect((await follow(url)).id).toBe(position);
-    isUpgraded = true;
-    expect((await follow(url)).id).toMatch(new RegExp(`^${position}~\\d+$`));
-    await served.append("b");
-    expect((await follow(url, position)).text).toBe("b");
   });
 });

@@ -146,10 +146,6 @@ async function beginTransaction(cluster: PostgresCluster, nodeId: number, topic:
   await (await begin("aborted", "0")).abort();
   await (await begin("before", "1")).commit();
   const open = await begin("across", "2");
-  // A node of 0.10.0 closes the connection that has sent the offsets after 5 s of silence, which is about as long as a restart takes.
-  // KafkaJS does not repeat a commit that crosses that close. So the transaction goes on over new connections.
-  await producer.disconnect();
-  await producer.connect();
   await expectCommitted("before", 1);
   return async () => {
     await open.commit().finally(() => producer.disconnect());

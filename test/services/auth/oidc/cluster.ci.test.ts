@@ -1,12 +1,10 @@
 /** A provider's users on several nodes, on other protocols, and in a node's process. */
-import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
+import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { scopeOfRole } from "../../../../src/domain/auth/roles.ts";
 import { AUDIENCES } from "../../../../src/domain/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { PeerChannel } from "../../../../src/services/ownership/peer-channel.ts";
-import { decodePeerMessage, encodePeerMessage } from "../../../../src/services/ownership/peer-format.ts";
 import { startKafkaNode } from "../../../api/kafka/support/nodes.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
@@ -95,20 +93,6 @@ test("an act has its user's name after a redirect and after forwarding, also wit
     const { acts } = await ok(ROOT, `${other.admin}/admin/audit`);
     expect(acts).toContainEqual(expect.objectContaining({ name: `/users/q7Zr/${name}`, user }));
   }
-});
-
-test("a node that asks for acts as 0.10.0 does gets no user's name, because it would not hide it", async () => {
-  const token = await provider.accessToken("q7Zr", { claims: { email: "user@example.com" } });
-  for (const method of ["PUT", "DELETE"]) await ok(token, `${forwarding.pico}/asked`, { method });
-  const { serve } = PeerChannel.prototype;
-  using _ = spyOn(PeerChannel.prototype, "serve").mockImplementation(function (this: PeerChannel, bytes, ...rest) {
-    const { type } = decodePeerMessage<{ type: string }>(bytes);
-    return serve.call(this, type === "recentActs" ? encodePeerMessage({ type }) : bytes, ...rest);
-  });
-  const { acts } = await ok(ROOT, `${redirecting.admin}/admin/audit`);
-  const act = acts.find(({ name }: { name: string }) => name === "/users/q7Zr/asked");
-  expect(act).toMatchObject({ subject: "q7Zr" });
-  expect(act).not.toHaveProperty("user");
 });
 
 test("Kafka and SQS say that they take no provider's token, even if the node knows it", async () => {

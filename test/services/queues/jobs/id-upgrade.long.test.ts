@@ -1,9 +1,9 @@
-/** The ids of the jobs that the floor release has stored. */
+/** The ids of the jobs that release 0.10.0 has stored, which kept no index of them. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { startServer, THIS_CHECKOUT } from "../../../e2e/compatibility/checkout.ts";
-import { extractRelease, FLOOR_COMMIT, isReleaseThere } from "../../../e2e/compatibility/release.ts";
+import { commitOf, extractRelease, isReleaseThere } from "../../../e2e/compatibility/release.ts";
 import { ANY_PORTS } from "../../../support/child-server.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 
@@ -39,7 +39,7 @@ test.skipIf(!isReleaseThere())(
   "after an upgrade, an id leads to the unfinished or dead job that the release has stored, and no job that it has accepted is dropped",
   async () => {
     await using folder = await makeTemporaryFolder();
-    using release = await extractRelease(FLOOR_COMMIT);
+    using release = await extractRelease(commitOf("0.10.0"));
     const flags = ["--data-dir", join(folder.path, "data"), ...ANY_PORTS];
     let refs: Record<string, string>;
     {

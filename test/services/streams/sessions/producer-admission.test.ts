@@ -116,16 +116,11 @@ test("additional slots are freed after two days for a one-off id, and after a we
   expect(counts).toEqual([20, 10, 10, 0]);
 });
 
-test("a stream gets no additional slots beyond its limit, or while an older node may replay its WAL", () => {
+test("a stream gets no additional slots beyond its limit", () => {
   const producers = new ProducerMemory({ monotonicMs: () => 0 }, silentLog, Number.POSITIVE_INFINITY);
-  const addsSlots = (session, commandVersion) =>
-    admitProducer({ metadata: { view: { commandVersion } }, producers }, session, stamp("new")).producer.addsSlots;
+  const addsSlots = (session) => admitProducer({ metadata: { view: {} }, producers }, session, stamp("new")).producer.addsSlots;
   const full = sessionWith(PRODUCER_SLOTS_MAX / SLOTS_PER_ID);
-  expect([addsSlots(sessionWith(FITTING), 16), addsSlots(sessionWith(FITTING), 17), addsSlots(full, 17)]).toEqual([
-    undefined,
-    true,
-    undefined,
-  ]);
+  expect([addsSlots(sessionWith(FITTING)), addsSlots(full)]).toEqual([true, undefined]);
   expect(tooManyProducers(full).message).toContain("more segments or partitions");
 });
 
