@@ -115,6 +115,10 @@ export const SUBSCRIPTION_INITIAL_STREAMS_MAX = 2_000_000;
 export const SUBSCRIPTION_WAKE_STREAMS_MAX = 1000;
 export const SUBSCRIPTIONS_PER_NODE_MAX = 100_000;
 
+// Queues.
+/** The shortest TTL of a job's output outlasts a failover by far, so a caller that waits for the result cannot miss it. */
+export const OUTPUT_TTL_MS_MIN = 5 * 60_000;
+
 // Payloads.
 /** The most that S3 accepts in a single PUT. */
 export const PAYLOAD_BYTES_MAX = 5 * 1024 * MIB;

@@ -110,7 +110,7 @@ function createContext(
     partitions,
     holds: core.holds,
     brokers,
-    topicList: new TopicList({ clock: systemClock, metadata, notices, work }),
+    topicList: new TopicList({ clock: systemClock, metadata, notices, queues: core.queues, work }),
     work,
     stopping,
     onServerError: (code) => stats.onServerError(code),

@@ -61,9 +61,10 @@ export function testContext(
     payloads: fakeService("payloads"),
     groups: fakeService("groups", { forClient: () => fakeService("groups") }),
     queues: fakeService("queues", {
+      authorizedBy: () => fakeService("queues", { requireErrorsOf: async () => {} }),
       revealOutput: () => null,
       checkStreamCreation: () => {},
-      outputs: fakeService("outputs", { prefixes: () => [], listedPrefixes: () => [], followNames: async () => {} }),
+      outputs: fakeService("outputs", { isOutput: () => false, prefixes: () => [], listedPrefixes: () => [], followNames: async () => {} }),
     }),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,

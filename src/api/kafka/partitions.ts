@@ -1,7 +1,7 @@
 /** Finds the streams behind Kafka's topics and partitions, and checks that the client may use them and that this node leads them. */
 
 import type { Permission } from "../../domain/auth/scope.ts";
-import { isJobOutputName } from "../../domain/job-output-name.ts";
+import { parseOutputName } from "../../domain/job-output-name.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -117,7 +117,7 @@ export class Partitions {
   /** Works on any node. Catches up with the command log before it denies that the topic has `partitionsMin` partitions. */
   topic(topic: string, grant: Grant | null, permissions: Permissions, partitionsMin = 1): MaybePromise<KafkaTopic> {
     const name = authorizeTopic(topic, grant, permissions);
-    if (!isJobOutputName(name)) return this.#require(topic, name, partitionsMin);
+    if (parseOutputName(name) === null) return this.#require(topic, name, partitionsMin);
     const isChange = CHANGE_PERMISSIONS.some((permission) => permission === permissions);
     const revealed = this.deps.queues.revealOutput(name, isChange ? "change" : "read");
     return revealed?.then(() => this.#require(topic, name, partitionsMin)) ?? this.#require(topic, name, partitionsMin);

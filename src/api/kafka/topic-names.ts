@@ -1,6 +1,6 @@
 /** Translates between the topic names of one client and absolute stream names. */
 
-import { isJobOutputName } from "../../domain/job-output-name.ts";
+import { parseOutputName } from "../../domain/job-output-name.ts";
 import { messageOf } from "../../lib/errors.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import { kafkaNameOf, pathOfKafkaName } from "../../wire/kafka-name.ts";
@@ -29,8 +29,8 @@ export function isInternalTopic(topic: string): boolean {
 }
 
 /** Whether the topic may be the output of a job. A token's automatic prefix may hide all of the name but the job's reference. */
-export function isOutputTopic(topic: string): boolean {
-  return isJobOutputName(`/output/${topic.slice(topic.lastIndexOf(".") + 1)}`);
+export function mayBeOutputTopic(topic: string): boolean {
+  return parseOutputName(`/output/${topic.slice(topic.lastIndexOf(".") + 1)}`) !== null;
 }
 
 /** Throws `INVALID_TOPIC_EXCEPTION` for a name that no new topic may have. */

@@ -83,7 +83,7 @@ export function negationOf(flag: string): string {
   return `--no-${flag.slice("--".length)}`;
 }
 
-function readSwitch(flag: string, values: FlagValues): boolean | undefined {
+export function readSwitch(flag: string, values: FlagValues): boolean | undefined {
   if (values.isGiven(flag)) return true;
   return values.isGiven(negationOf(flag)) ? false : undefined;
 }

@@ -3,7 +3,6 @@
 import type { PicoListItem } from "../../client/pico/list.ts";
 import { PicoClient } from "../../client/pico-client.ts";
 import { prefixMatcherOf } from "../../domain/auth/matcher.ts";
-import { isJobOutputName, prefixOfJobOutput } from "../../domain/job-output-name.ts";
 import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
@@ -14,11 +13,9 @@ import type { CommandDetails } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
+import { readSwitch } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { describeShape, encodeStreamJson, printLines } from "../output/stream-lines.ts";
-
-/** A queue's prefix followed by this sorts after all its outputs, whose names go on with a digit. */
-const AFTER_DIGITS = ":";
 
 export const LS_COMMAND: CommandDetails = {
   description: [
@@ -31,7 +28,8 @@ export const LS_COMMAND: CommandDetails = {
     defineCallFlag("--prefix", "PREFIX", "the prefix as a flag, including its leading slash", "/"),
     defineCallFlag("--limit", "NUMBER", "maximum number of streams to list; 0 means all", 0),
     defineCallFlag("--after", "NAME", "start after this name", null),
-    defineCallFlag("--no-outputs", null, "leave out the outputs of jobs", null),
+    defineCallFlag("--outputs", null, "also list the outputs of jobs, as a PREFIX such as /emails/output does", null),
+    defineCallFlag("--no-outputs", null, "leave out the outputs of jobs, whatever the PREFIX", null),
     defineCallFlag("--json", null, "print one JSON object per line", null),
   ],
   isClient: true,
@@ -49,37 +47,26 @@ export const LS_COMMAND: CommandDetails = {
     const limit = values.number("--limit", 0, OFFSET_MAX) ?? 0;
     if (settings.protocol === "ds") throw unsupported("Durable Streams has no stream listing; use --protocol pico");
     const client = new PicoClient(toClientOptions(settings));
-    const skipsOutputs = values.isOn("--no-outputs");
+    const outputs = readSwitch("--outputs", values);
     let left = limit === 0 ? Number.POSITIVE_INFINITY : limit;
     let position: { after?: string; cursor?: string } = after === undefined ? {} : { after };
     for (;;) {
       const pageSize = limit === 0 ? {} : { pageSize: Math.min(left, LIST_LIMIT_MAX) };
-      const page = await client.listPage({ ...selection, ...pageSize, ...position });
-      const items = skipsOutputs ? page.items.filter(({ name }) => !isOutput(name)) : page.items;
+      const page = await client.listPage({ ...selection, outputs, ...pageSize, ...position });
+      const { items } = page;
       await printLines(self, items.map(values.isOn("--json") ? toJson : describe));
       if (page.next === null) return 0;
       left -= items.length;
       // A page may be empty even though the list goes on.
-      const lastName = page.items.at(-1)?.name;
+      const lastName = items.at(-1)?.name;
       if (lastName !== undefined && left <= 0) {
-        self.errors.write(noteOfMore(lastName));
+        self.errors.write(`${toPlainLine(`pico: there are more streams; continue with --after ${shellQuote(lastName)}`)}\n`);
         return 0;
       }
-      const skipsQueue = skipsOutputs && lastName !== undefined && isOutput(lastName);
-      position = skipsQueue ? { after: prefixOfJobOutput(lastName) + AFTER_DIGITS } : { cursor: page.next };
+      position = { cursor: page.next };
     }
   },
 };
-
-/** An output's name ends with a time in milliseconds, which tells it from a stream such as /builds/output/2030-01-31-1. */
-function isOutput(name: string): boolean {
-  return isJobOutputName(name) && /-\d{13}$/.test(name);
-}
-
-function noteOfMore(lastName: string): string {
-  const hint = isOutput(lastName) ? "pico: to leave out the outputs of jobs, add --no-outputs\n" : "";
-  return `${hint}${toPlainLine(`pico: there are more streams; continue with --after ${shellQuote(lastName)}`)}\n`;
-}
 
 function readPrefix(operand: string | undefined, values: FlagValues): string {
   const flag = values.text("--prefix");

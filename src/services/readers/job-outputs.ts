@@ -3,6 +3,10 @@
  * reader says which outputs it follows. The caller has checked the token.
  */
 export interface JobOutputs {
+  /** Whether the name is that of a job's output, with or without a stream. It reads only the view, so first reveal the name. */
+  isOutput(name: string): boolean;
+  /** Whether `followPrefixes` has been called for this output's queue in the last few minutes, on any node. */
+  isFollowed(output: string): boolean;
   /** Returns, for each queue, the text with which the names of its outputs begin. They are in byte order, and from the view. */
   prefixes(): readonly string[];
   /**

@@ -3,7 +3,6 @@
  * does a short part of the search, and all state is in its cursor: any node can continue it, and it stops when the client stops asking.
  */
 
-import { isJobOutputName } from "../../domain/job-output-name.ts";
 import { hashKey, partitionOf } from "../../domain/key-hash.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
@@ -13,6 +12,7 @@ import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/units.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { isJobOutput } from "../../metadata/state/job-outputs.ts";
 import { subcode } from "../../wire/error-subcodes.ts";
 import type { Account } from "../auth/account.ts";
 import type { ClusterStreams, ClusterStreamsDeps } from "../cluster/cluster-streams.ts";
@@ -205,7 +205,7 @@ export class Search {
     const isStart = end === 0 || offset < entry.startOffset;
     const from = !isStart ? offset : sinceMs === null ? "start" : { sinceMs };
     const stored = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
-    const withoutErrors = isJobOutputName(entry.name) ? withoutOutputErrors : withoutEndedJobErrors;
+    const withoutErrors = isJobOutput(this.deps.metadata.view, entry) ? withoutOutputErrors : withoutEndedJobErrors;
     const page = hidesErrors === true ? withoutErrors.page(stored) : stored;
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const omissions: OmissionCounts = {};

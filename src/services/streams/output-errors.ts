@@ -3,59 +3,36 @@
  *
  * An output stores its errors whole. Each path on which a client reads a stream by its name passes the pages of an output through this
  * file. A queue's own routes need not, because only a token that may view the queue can use them.
+ *
+ * Events are edited as text, because parsing and printing them again would round the users' numbers.
  */
-import { isJobOutputName } from "../../domain/job-output-name.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { replaceRanges, type TextRange, visitObjects, withMember } from "../../lib/encoding/json-objects.ts";
+import { isJson, memberOf, membersOf, stringMemberOf } from "../../lib/encoding/json-text.ts";
 import { HIDDEN_ERROR, RESULT_ERROR_MEMBER } from "../../wire/jobs.ts";
 import { PageRewriter } from "./rewritten-page.ts";
 import type { ReadPage } from "./stream-service.ts";
 
 /** Decides for one client. */
 export interface ErrorAccess {
-  /** Whether the client's reads of this stream must lack the workers' errors. It is false unless the stream is a job's output. */
-  hidesErrors(name: string): Promise<boolean>;
+  /** Whether the client's reads of this output must lack the workers' errors. The caller has checked that it is an output. */
+  hidesErrors(output: string): Promise<boolean>;
 }
 
-const DEATH_START = '{"type":"dead"';
+const CHILD_ERROR_NAME = "JobError";
+/** An event with an error has one of these strings. Most have none, and searching for them is much faster than parsing. */
+const ERROR_STRINGS = ["dead", RESULT_ERROR_MEMBER, "traceback", "worker", CHILD_ERROR_NAME].map((text) => JSON.stringify(text));
 const HIDDEN_DEATH = JSON.stringify({ type: "dead", error: HIDDEN_ERROR });
-/** These match the reports that have an error, up to the value of their last member, which is that error. */
-const ERROR_REPORT_STARTS = [
-  // A worker that cannot store a job's result reports why. That may quote the result, or an error of its code.
-  new RegExp(`^\\{"type":"progress","value":\\{"${RESULT_ERROR_MEMBER}":`),
-  // The Python client reports each exception of a Django task.
-  /^\{"type":"progress","value":\{"event": ?"failed", ?"at": ?[\d.]+, ?"exception": ?"[^"]*", ?"traceback":/,
-];
-/** The Python client reports the start of a Django task, with its worker's id and its arguments. This matches what precedes those. */
-const TASK_START = /^\{"type":"progress","value":\{"event": ?"started", ?"at": ?[\d.]+(?=, ?"worker": ?"(?:[^"\\]|\\.)*", ?"call": ?\{)/;
-/**
- * A parent may return or report the `JobError`s of its children, as with `return job.callEach(...)`. Both clients then write each child's
- * error as the member `message`, before or after the name. The first group is what precedes that member's value. No text within a string
- * matches, because its quotes are escaped.
- */
-const CHILD_ERRORS = [
-  /(\{"message":)"[^"\\]*(?:\\.[^"\\]*)*"(?=,"name":"JobError")/g,
-  /(\{"name": ?"JobError",(?:"(?:reason|outcome)":"\w+",)* ?"message": ?)"[^"\\]*(?:\\.[^"\\]*)*"/g,
-];
 const HIDDEN_TEXT = JSON.stringify("the queue hides errors, so see the worker's log");
 const utf8Decoder = new TextDecoder();
 
 export const withoutOutputErrors = new PageRewriter(recordShownToPage);
 
-/** Returns the JSON text of an event without the worker's error. An event that has none is returned as it is. */
-function withoutWorkersError(event: string): string {
-  if (event.startsWith(DEATH_START)) return HIDDEN_DEATH;
-  for (const pattern of ERROR_REPORT_STARTS) {
-    const [start] = pattern.exec(event) ?? [];
-    if (start !== undefined) return `${start}${HIDDEN_TEXT}}}`;
-  }
-  return event;
-}
-
-/** Returns the page as the client may see it. Few pages have an error, and only those need a decision. */
+/** Returns a page of an output as the client may see it. Few pages have an error, and only those need a decision. */
 export function pageShownTo(access: ErrorAccess, page: ReadPage): MaybePromise<ReadPage> {
-  const hidden = isJobOutputName(page.info.name) ? withoutOutputErrors.page(page) : page;
+  const hidden = withoutOutputErrors.page(page);
   if (hidden === page) return page;
   return access.hidesErrors(page.info.name).then((hides) => (hides ? hidden : page));
 }
@@ -63,13 +40,41 @@ export function pageShownTo(access: ErrorAccess, page: ReadPage): MaybePromise<R
 function recordShownToPage(record: StoredRecord): StoredRecord {
   if (record.body === null) return record;
   const event = utf8Decoder.decode(record.body);
-  const [taskStart] = TASK_START.exec(event) ?? [];
-  const shown = taskStart === undefined ? withoutChildErrors(withoutWorkersError(event)) : `${taskStart}}}`;
+  const shown = withoutErrors(event);
   return shown === event ? record : { ...record, body: utf8Encoder.encode(shown) };
 }
 
+/** Returns the text of an event without errors. An event that has none is returned as it is, as is any other record. */
+export function withoutErrors(event: string): string {
+  if (!ERROR_STRINGS.some((text) => event.includes(text)) || !isJson(event)) return event;
+  const type = stringMemberOf(event, "type");
+  if (type === "dead") return HIDDEN_DEATH;
+  const report = type === "progress" ? memberOf(event, "value") : undefined;
+  const shown = report === undefined ? null : hideClientsReport(report);
+  return withoutChildErrors(shown === null ? event : withMember(event, "value", shown));
+}
+
+/** Returns what is shown of a report that a client library has made by itself, or null if the report is a handler's own. */
+function hideClientsReport(report: string): string | null {
+  const members = membersOf(report);
+  // A worker that cannot store a job's result reports why. That may quote the result, or an error of its code.
+  if (members.has(RESULT_ERROR_MEMBER)) return withMember(report, RESULT_ERROR_MEMBER, HIDDEN_TEXT);
+  // The Python client reports each exception of a Django task, and each start with the worker's id and the task's arguments.
+  const isTaskEvent = (event: string, ...names: string[]): boolean =>
+    members.get("event") === JSON.stringify(event) && ["at", ...names].every((name) => members.has(name));
+  if (isTaskEvent("failed", "exception", "traceback")) return withMember(report, "traceback", HIDDEN_TEXT);
+  if (isTaskEvent("started", "worker", "call", "priority")) return `{"event":"started","at":${members.get("at")}}`;
+  return null;
+}
+
+/** A parent may return or report the `JobError`s of its children, at any depth of its value, as with `return job.callEach(...)`. */
 function withoutChildErrors(event: string): string {
-  // The patterns take long to pass over a large member that is named `message`.
-  if (!event.includes('"JobError"')) return event;
-  return CHILD_ERRORS.reduce((text, pattern) => text.replace(pattern, `$1${JSON.stringify(HIDDEN_ERROR)}`), event);
+  const messages: TextRange[] = [];
+  visitObjects(event, ["name", "message"], (strings) => {
+    const name = strings.get("name");
+    const message = strings.get("message");
+    if (name === undefined || message === undefined) return;
+    if (event.slice(name.start, name.end) === JSON.stringify(CHILD_ERROR_NAME)) messages.push(message);
+  });
+  return replaceRanges(event, messages, JSON.stringify(HIDDEN_ERROR));
 }

@@ -72,6 +72,36 @@ test("a consumer's pattern gets earlier and later outputs, also of a later queue
   expect([(await listedOutputs("texts")).length, await listedOutputs("other")]).toEqual([2, []]);
 }, 60_000);
 
+function fetchFrom(topic: string) {
+  const topics = [{ topic, partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 10_000 }] }];
+  return client.request("Fetch", 12, { maxWaitMs: 0, minBytes: 0, maxBytes: 10_000, topics });
+}
+
+test("the lists of all topics have an output that a Kafka client has read, but none that only has a stream", async () => {
+  const names = await addResults(node.http, "listed", 2);
+  for (const name of names) await lastEventOf(name);
+  const describeAll = async () => {
+    const { topics } = await client.request("DescribeTopicPartitions", 0, { topics: [], responsePartitionLimit: 1000, cursor: null });
+    return topics.map(({ name }) => name).filter((name) => name.startsWith("listed"));
+  };
+  expect([await listedOutputs("listed"), await describeAll()]).toEqual([[], ["listed"]]);
+  const topic = kafkaNameOf(names[0]);
+  await fetchFrom(topic);
+  await eventually("the output is listed", async () => (await listedOutputs("listed")).length > 0);
+  expect([await listedOutputs("listed"), await describeAll()]).toMatchObject([[{ name: topic }], ["listed", topic]]);
+});
+
+test("a topic whose name resembles an output's is listed, and is fetched as it was produced", async () => {
+  const topic = "games.output.match-2027-11-19";
+  const event = '{"type":"dead","player":"p1"}';
+  await client.request("CreateTopics", 7, { topics: [{ name: topic, numPartitions: 1, replicationFactor: 1 }] });
+  expect(await listedOutputs("games")).toMatchObject([{ name: topic }]);
+  const topicData = [{ name: topic, partitionData: [{ index: 0, records: buildBatch([textRecord(event)]) }] }];
+  await client.request("Produce", 9, { acks: -1, timeoutMs: 1000, topicData });
+  const { responses } = await fetchFrom(topic);
+  expect(Buffer.concat([responses[0].partitions[0].records].flat()).toString()).toContain(event);
+});
+
 test("Fetch hides a worker's error, unless the queue shows its errors", async () => {
   const queue = new JobsQueue(sendTo(node.http.pico));
   await queue.call("PUT", "", {});
@@ -80,8 +110,7 @@ test("Fetch hides a worker's error, unless the queue shows its errors", async ()
   await queue.call("POST", "/settle", { reject: [{ receipt, error: "secret" }] });
   await queue.call("GET", `/messages/${ref}/output`);
   const fetchError = async () => {
-    const topics = [{ topic: kafkaNameOf(stream), partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 10_000 }] }];
-    const { responses } = await client.request("Fetch", 12, { maxWaitMs: 0, minBytes: 0, maxBytes: 10_000, topics });
+    const { responses } = await fetchFrom(kafkaNameOf(stream));
     return /"error":"(.*?)"/.exec(Buffer.concat([responses[0].partitions[0].records].flat()).toString())?.[1];
   };
   expect(await fetchError()).toBe("the job has failed");

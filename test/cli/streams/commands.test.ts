@@ -306,35 +306,30 @@ test.each([
   expect(await pico(line, { input: "{}\n" })).toMatchObject({ exitCode, output: "", errors: expect.stringContaining(message) });
 });
 
-test("ls suggests --no-outputs if it ends among the outputs of jobs, and with that flag skips them", async () => {
+test("ls lists the outputs of jobs only on request", async () => {
   const queue = client.queue("paged-jobs");
   await queue.create();
   await Promise.all(Array.from({ length: 6 }, (_, at) => queue.send(at, { output: true })));
   await queue.work(() => 7, { untilEmpty: true, concurrency: 6 });
   await pico("create /paged-orders");
-  const cut = await pico("ls /paged-* --limit 2");
-  expect(cut.output).toContain("/paged-jobs/output/");
-  expect(cut.errors).toMatch(/add --no-outputs\n.*continue with --after '?\/paged-jobs\/output\//);
-
   const namesOf = async (line: string) => (await outputOf(line)).match(/^\S+/gm);
-  expect(await namesOf("ls /paged-* --no-outputs")).toEqual(["/paged-jobs", "/paged-orders"]);
-  using pages = spyOn(PicoClient.prototype, "listPage");
-  expect(await namesOf("ls /paged-* --no-outputs --limit 2")).toEqual(["/paged-jobs", "/paged-orders"]);
-  expect(pages).toHaveBeenCalledTimes(2);
+  expect(await namesOf("ls /paged-* --limit 2")).toEqual(["/paged-jobs", "/paged-orders"]);
+  const outputs = await namesOf("ls /paged-jobs/output");
+  expect(outputs).toHaveLength(6);
+  expect(await namesOf("ls /paged-* --outputs")).toEqual(["/paged-jobs", ...outputs, "/paged-orders"]);
+  expect(await outputOf("ls /paged-jobs/output --no-outputs")).toBe("");
 });
 
-test("ls --no-outputs keeps a stream whose name only resembles that of an output", async () => {
-  await pico("create /builds/output/2030-01-31-1");
-  expect(await outputOf("ls /builds --no-outputs")).toStartWith("/builds/output/2030-01-31-1 ");
+test("ls keeps a stream whose name only resembles that of an output", async () => {
+  await pico("create /builds/output/run-1-2-1790000000000");
+  expect(await outputOf("ls /builds")).toStartWith("/builds/output/run-1-2-1790000000000 ");
 });
 
 test("ls lists more streams than a page holds", async () => {
   const names = Array.from({ length: LIST_LIMIT_DEFAULT + 1 }, (_, at) => `/many/${String(at).padStart(4, "0")}`);
   await mapConcurrently(names, 50, (name) => client.stream(name).create());
-  for (const line of ["ls /many/", "ls /many/ --no-outputs"]) {
-    const { exitCode, output, errors } = await pico(line);
-    expect([exitCode, errors, output.match(/^\S+/gm)]).toEqual([0, "", names]);
-  }
+  const { exitCode, output, errors } = await pico("ls /many/");
+  expect([exitCode, errors, output.match(/^\S+/gm)]).toEqual([0, "", names]);
 }, 180_000);
 
 test("ls goes on after a page that is empty", async () => {

@@ -1,6 +1,8 @@
 /** Every page of the dashboard with real data, in a real browser against the executable. */
+
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page, Route } from "playwright-core";
+import { PicoClient } from "../../../src/client/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import { Dashboard, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
@@ -84,15 +86,18 @@ describeInBrowser("pages", () => {
       const growing = [{ name: "mail", value: 1200, perMinute: 60 }];
       await page.route(/history\?kind=queue$/, (route) => route.fulfill({ json: { samples: [], growing, jobs, complete: true } }));
       await page.route(/history\?kind=group$/, (route) => route.fulfill({ json: { samples: [], growing: [], complete: false } }));
-      await createStream(dashboard.picoUrl, "/mail/output/c-0-0-2");
+      const mail = new PicoClient({ url: dashboard.picoUrl }).queue("mail");
+      await mail.create();
+      await mail.job(await mail.send(1, { output: true })).outputStream();
       await page.reload();
       await page.getByRole("region", { name: "Growing queues" }).waitFor();
       await page.getByText("None known: a node did not respond").waitFor();
       await allClear.getByText("No pending transfers").waitFor();
       expect(await page.getByRole("region", { name: "Jobs" }).locator(".tile-value").allTextContents()).toEqual(["1,200", "4", "5", "6"]);
       expect(await tile(page, "Ready jobs").textContent()).toContain("in 2 of 3 queues");
-      expect(await tile(page, "Streams").locator(".tile-value").textContent()).toBe("5");
-      await fetch(`${dashboard.picoUrl}/mail/output/c-0-0-2`, { method: "DELETE" });
+      // The queue's source counts, and its job's output does not.
+      expect(await tile(page, "Streams").locator(".tile-value").textContent()).toBe("6");
+      await mail.delete();
       await page.close();
     },
     TEST_MS_MAX,

@@ -4,9 +4,9 @@
  * missing, and no id may be reused.
  */
 
+import { parseOutputName } from "../../../src/domain/job-output-name.ts";
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { restoreDatabase } from "../../../src/node/ops/restore/restore.ts";
-import { parseOutputName } from "../../../src/services/queues/definitions/output-streams.ts";
 import { parseStepStreamName } from "../../../src/services/queues/definitions/step-stream-names.ts";
 import { PARKED_STREAM_PREFIX } from "../../../src/services/queues/results/storage/packs/parked-format.ts";
 import { ServiceLink } from "../backends/service-link.ts";

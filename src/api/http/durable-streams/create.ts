@@ -1,6 +1,5 @@
 /** `PUT {stream}`: create and fork (Durable Streams protocol, sections 5.1 and 4.2). */
 
-import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { CreateRequest } from "../../../services/streams/stream-service.ts";
@@ -25,7 +24,7 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   const { headers } = exchange;
   checkFields(durableStreamsCreateHeaders, headers);
   const fork = readFork(exchange);
-  if (fork !== null && isJobOutputName(fork.sourceName)) {
+  if (fork !== null) {
     await context.queues.authorizedBy(exchange.grant).requireErrorsOf(fork.sourceName, "fork");
     await context.queues.revealOutput(fork.sourceName, "read");
   }

@@ -39,7 +39,8 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   const after = cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null;
   const itemsMax = Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX);
   const ranges = rangesOf(grant, prefix, query.get("match") === "segments" && !endsBetweenSegments(prefix));
-  const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, ranges, after, itemsMax);
+  const isOutputWanted = wantedOutputs(query.get("outputs"), prefix);
+  const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, ranges, after, itemsMax, isOutputWanted);
   const respond = (body: Uint8Array) =>
     picoResponse(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
   const finish = (first: readonly ListItem[]): MaybePromise<Response> => {
@@ -51,6 +52,12 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   };
   const first = page.nextPart(STEP_ITEMS);
   return first instanceof Promise ? first.then(finish) : finish(first);
+}
+
+/** Without the parameter, a request asks for the outputs of jobs by a prefix that names their folder, or lies within it. */
+function wantedOutputs(parameter: string | undefined, prefix: string): (name: string) => boolean {
+  if (parameter) return () => parameter === "true";
+  return (name) => prefix.startsWith(name.slice(0, name.lastIndexOf("/")));
 }
 
 /** A token that covers a name, but not all that begin with it, sees that one, and those below it if it covers them. */

@@ -81,7 +81,7 @@ export const picoReadQuery = compileFields(
   }),
 );
 
-export const PICO_LIST_PARAMETERS = ["prefix", "match", "limit", "cursor", "start_after"] as const;
+export const PICO_LIST_PARAMETERS = ["prefix", "match", "outputs", "limit", "cursor", "start_after"] as const;
 
 export const picoListQuery = compileFields(
   "parameter",
@@ -89,6 +89,13 @@ export const picoListQuery = compileFields(
     prefix: TextField("Lists only names that begin with this text."),
     match: Type.Optional(
       Type.String({ pattern: PREFIX_MATCH.pattern, description: PREFIX_MATCH.expected, title: PREFIX_MATCH.description }),
+    ),
+    outputs: Type.Optional(
+      Type.String({
+        pattern: "^(true|false)?$",
+        description: "true or false",
+        title: "Whether the outputs of jobs are listed. By default, they are only if the prefix begins with their `{source}/output`.",
+      }),
     ),
     limit: U64Field("Maximum number of streams; 0 selects the default."),
     cursor: TextField("The `next` field of the previous response."),

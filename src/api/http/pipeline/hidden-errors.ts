@@ -1,5 +1,4 @@
 /** Gives a read a context whose pages lack the workers' errors that its client may not see. */
-import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { hidesEndedJobErrors, withoutEndedJobErrors } from "../../../services/streams/ended-job-errors.ts";
 import { pageShownTo } from "../../../services/streams/output-errors.ts";
@@ -11,7 +10,7 @@ import type { ProtocolContext } from "./context.ts";
 
 /** For a read of a plain stream, or of one segment. */
 export function contextForRead<Context extends ProtocolContext>(context: Context, exchange: Exchange, name: string): Context {
-  if (isJobOutputName(name)) {
+  if (context.queues.outputs.isOutput(name)) {
     // An ETag does not tell whether errors were hidden. After a 304, a shared cache would give one client's page to another.
     Reflect.deleteProperty(exchange.headers, "if-none-match");
     const access = context.queues.authorizedBy(exchange.grant);

@@ -1,7 +1,6 @@
 /** `GET /_sys/search/{name}`: finds records by key, text, header or field. */
 
 import { Type as t } from "@sinclair/typebox";
-import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { SearchRequest } from "../../../services/search/search.ts";
 import { hidesEndedJobErrors } from "../../../services/streams/ended-job-errors.ts";
@@ -89,7 +88,7 @@ export async function readSearchRequest(
   const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
   const untilMs = until === undefined ? null : parseTimeParameter("until", until);
   const terms = { key, text, header, where, isOfJobs: of === "jobs" };
-  const hidesErrors = isJobOutputName(params.name)
+  const hidesErrors = context.queues.outputs.isOutput(params.name)
     ? await context.queues.authorizedBy(exchange.grant).hidesErrors(params.name)
     : hidesEndedJobErrors(exchange.grant, params.name);
   return { terms, segmentId: segment, sinceMs, untilMs, matchesMax: count, cursor, hidesErrors };

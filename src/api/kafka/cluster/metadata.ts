@@ -10,6 +10,7 @@ import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { OutputUse } from "../../../services/queues/definitions/queue-service.ts";
+import type { NamedEntry } from "../../../services/streams/listing/list.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
@@ -19,7 +20,7 @@ import type { Call, KafkaContext } from "../handler.ts";
 import { LISTED_PARTITIONS_MAX, METADATA_TOPICS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { awaitRecovery, isInRecovery } from "../recovery-wait.ts";
-import { isInternalTopic, isOutputTopic } from "../topic-names.ts";
+import { isInternalTopic, mayBeOutputTopic } from "../topic-names.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import type {
@@ -34,6 +35,7 @@ import { LargeResponses } from "./large-responses.ts";
 import { clusterOperations, OPERATIONS_OMITTED, topicOperations } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
 import type { TopicIds } from "./topic-ids.ts";
+import { isListed } from "./topic-list.ts";
 import { awaitFreshView, FIND_PERMISSIONS, scanTopics, topicNameById } from "./topic-lookup.ts";
 
 /** A request for more topics or partitions runs in the work queue. */
@@ -157,7 +159,7 @@ export class ClusterMetadata {
     await awaitFreshView(this.context);
     const wanted = named.size > 0 ? [...named] : await this.#listFrom(cursor?.topicName ?? null, grant);
     const names = wanted.filter((name) => name >= (cursor?.topicName ?? "")).sort();
-    const outputs = [...named].filter(isOutputTopic).map((name) => ({ name, topicId: ZERO_UUID }));
+    const outputs = [...named].filter(mayBeOutputTopic).map((name) => ({ name, topicId: ZERO_UUID }));
     const refusals = (await this.#prepare(outputs, grant, false)).filter((prepared) => typeof prepared !== "string");
     const refusalsByName = new Map(refusals.map((refusal) => [refusal.name, refusal]));
     const brokers = this.context.brokers.list();
@@ -203,7 +205,8 @@ export class ClusterMetadata {
     const { work, metadata } = this.context;
     const from = first === null ? null : kafkaRootOf(grant?.namePrefix ?? null) + first.replaceAll(".", "/");
     const topics: string[] = [];
-    const add = (_entry: unknown, topic: string): boolean => topics.push(topic) <= 2 * PAGE_PARTITIONS_MAX;
+    const add = (entry: NamedEntry, topic: string): boolean =>
+      !isListed(this.context, entry) || topics.push(topic) <= 2 * PAGE_PARTITIONS_MAX;
     await work.run("topicScan", scanTopics(metadata.view, grant, add, from));
     return topics;
   }
@@ -218,7 +221,7 @@ export class ClusterMetadata {
       const isById = !name && topicId !== ZERO_UUID;
       try {
         if (isById) return topicNameById(this.context.metadata.view, this.ids, topicId, grant);
-        if (isOutputTopic(name ?? "")) await this.#revealOutput(name ?? "", grant, mayCreate ? "follow" : "read");
+        if (mayBeOutputTopic(name ?? "")) await this.#revealOutput(name ?? "", grant, mayCreate ? "follow" : "read");
         if (mayCreate && !isInternalTopic(name ?? "")) await this.#createIfMissing(name ?? "", grant);
         return name ?? "";
       } catch (error) {

@@ -2,7 +2,6 @@
  * Chooses the topics that a list keeps if it cannot have all. A node may hold a stream for each chat and each job beside a few ordinary
  * topics, so the first names in order would be the wrong ones.
  */
-import { isJobOutputName } from "../../../domain/job-output-name.ts";
 
 /** The topics in use leave this part of the room to the others, or a consumer of many would never see a new one. */
 const UNUSED_SHARE_MIN = 1 / 10;
@@ -18,8 +17,8 @@ export class TopicChoice {
   }
 
   /** `usedUntilMs` is the topic's mark (`use-marks.ts`), if it has one. */
-  add(name: string, usedUntilMs: number | null): void {
-    if (isJobOutputName(name)) this.#jobOutputs.push(name);
+  add(name: string, usedUntilMs: number | null, { isJobOutput = false } = {}): void {
+    if (isJobOutput) this.#jobOutputs.push(name);
     else this.#ordinary.push(name);
     if (usedUntilMs !== null) this.#marked.push({ name, usedUntilMs });
   }

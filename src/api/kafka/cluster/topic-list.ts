@@ -1,9 +1,14 @@
 /**
  * The list of all topics. Kafka's clients get it in one response, so it has a limit, and `topic-choice.ts` decides what a longer one
  * keeps.
+ *
+ * Its request has no option that could ask for the outputs of jobs. So the list has only those that Kafka's clients have shown to want:
+ * the outputs that they have used by name, and those of a queue that a group's pattern follows.
  */
+
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
+import { isJobOutput, namesJobOutput } from "../../../metadata/state/job-outputs.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { NamedEntry } from "../../../services/streams/listing/list.ts";
 import { ChangedNames } from "../changed-names.ts";
@@ -20,7 +25,7 @@ const REUSE_MS = 60_000;
 const REUSED_SCANS_MAX = 100;
 const STEP_NAMES = 100;
 
-export type TopicListDeps = Pick<KafkaContext, "clock" | "metadata" | "notices" | "work">;
+export type TopicListDeps = Pick<KafkaContext, "clock" | "metadata" | "notices" | "queues" | "work">;
 
 /** The absolute names that a scan has chosen. */
 interface Scan {
@@ -30,6 +35,11 @@ interface Scan {
   /** That of `ChangedNames` when the scan began. */
   readonly position: number;
   readonly atMs: number;
+}
+
+export function isListed({ metadata, queues }: Pick<KafkaContext, "metadata" | "queues">, entry: NamedEntry): boolean {
+  if (!("streamId" in entry) || !isJobOutput(metadata.view, entry)) return true;
+  return usedUntilMs(entry.settings, metadata.databaseNowMs()) !== null || queues.outputs.isFollowed(entry.name);
 }
 
 export class TopicList implements TopicListing {
@@ -48,7 +58,7 @@ export class TopicList implements TopicListing {
     const listed = this.#withinPartitionLimit(names);
     if (listed.length < topicCount) {
       const message =
-        "a Kafka client's list of all topics leaves out job output and names with crowded prefixes; name the topics, or narrow its token's scope";
+        "a Kafka client's list of all topics leaves out names with crowded prefixes; name the topics, or narrow its token's scope";
       notices.warn(message, { listed: listed.length, leftOut: topicCount - listed.length });
     }
     return listed.flatMap((name) => topicNameOf(name, grant) ?? []).sort();
@@ -62,7 +72,10 @@ export class TopicList implements TopicListing {
     const changed = isRecent ? this.changes.since(earlier.position) : null;
     const choice = new TopicChoice();
     const nowMs = metadata.databaseNowMs();
-    const add = (entry: NamedEntry): void => choice.add(entry.name, usedUntilMs(entry.settings, nowMs));
+    const add = (entry: NamedEntry): void => {
+      if (!isListed(this.deps, entry)) return;
+      choice.add(entry.name, usedUntilMs(entry.settings, nowMs), { isJobOutput: namesJobOutput(metadata.view, entry.name) });
+    };
     if (earlier !== undefined && changed !== null) {
       yield* this.#lookUp([...earlier.names, ...changed], grant, add);
       return { names: choice.choose(LISTED_TOPICS_MAX), topicCount: choice.size + earlier.topicCount - earlier.names.length };

@@ -6,18 +6,20 @@
  * a use has lasted, the later that is. So a tool that reads every topic once does not displace the topics of a service, and a topic in
  * constant use needs a new mark only each time that the length of its use doubles.
  */
+
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { StreamSettings } from "../../../metadata/commands/command.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import { isJobOutput } from "../../../metadata/state/job-outputs.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { KafkaContext } from "../handler.ts";
 import { LISTED_TOPICS_MAX } from "../limits.ts";
 
 const DAY_MS = 86_400_000;
-/** A cluster with fewer streams gets no marks. */
+/** In a cluster with fewer streams, only the outputs of jobs get marks, because a list has all other topics anyway. */
 const MARKING_STREAMS_MIN = LISTED_TOPICS_MAX / 2;
 const MARK_INTERVAL_MS = 1000;
 const CONCURRENT_MARKS_MAX = 256;
@@ -81,11 +83,19 @@ export class UseMarks {
     for (const streamId of this.deps.partitions.takeUsedStreamIds()) this.#noteUse(streamId);
     if (this.#unchecked.size === 0) return;
     const { view } = this.deps.metadata;
-    if (listableCount(view) < MARKING_STREAMS_MIN) return;
-    await mapConcurrently([...this.#unchecked], CONCURRENT_MARKS_MAX, async (topicId) => {
-      await this.#mark(topicId);
-      this.#unchecked.delete(topicId);
-    });
+    const isOutput = (topicId: number): boolean => {
+      const entry = liveEntry(view, topicId);
+      return entry !== null && isJobOutput(view, entry);
+    };
+    const topicIds = [...this.#unchecked];
+    await mapConcurrently(
+      listableCount(view) < MARKING_STREAMS_MIN ? topicIds.filter(isOutput) : topicIds,
+      CONCURRENT_MARKS_MAX,
+      async (topicId) => {
+        await this.#mark(topicId);
+        this.#unchecked.delete(topicId);
+      },
+    );
   }
 
   #noteUse(streamId: number): void {

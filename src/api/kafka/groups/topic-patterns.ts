@@ -1,4 +1,5 @@
 /** Finds the topics that match a consumer's pattern. The syntax is RE2's, as in Kafka, and a match takes linear time. */
+
 import type { RE2JS } from "re2js";
 import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
@@ -6,6 +7,8 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { messageOf } from "../../../lib/errors.ts";
+import { namesJobOutput } from "../../../metadata/state/job-outputs.ts";
+import type { View } from "../../../metadata/state/view.ts";
 import { type Grant, mayConsume } from "../../../services/auth/grant.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { TopicChoice } from "../cluster/topic-choice.ts";
@@ -91,13 +94,13 @@ export class TopicPatterns {
       yield at % TURN_TOPICS === 0 && this.#scanCount < INTERLEAVED_SCANS_MAX ? Promise.resolve() : undefined;
     }
     this.#scanCount -= 1;
-    return { names: mostNeededFirst(names), position, atMs: clock.monotonicMs() };
+    return { names: mostNeededFirst(metadata.view, names), position, atMs: clock.monotonicMs() };
   }
 }
 
-function mostNeededFirst(names: ReadonlySet<string>): string[] {
+function mostNeededFirst(view: View, names: ReadonlySet<string>): string[] {
   const choice = new TopicChoice();
-  for (const name of [...names].sort()) choice.add(name, null);
+  for (const name of [...names].sort()) choice.add(name, null, { isJobOutput: namesJobOutput(view, name) });
   return [...new Set([...choice.choose(GROUP_UNITS_MAX), ...names])];
 }
 

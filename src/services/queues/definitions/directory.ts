@@ -6,6 +6,7 @@
  * - Options say whether a queue must run without a request, and which queues append dead letters to which streams.
  */
 
+import { queueStreamType, sourceOfQueueStreamType } from "../../../domain/queue-stream-type.ts";
 import { streamsAffectedBy } from "../../../metadata/apply/erased-streams.ts";
 import { isThinnable } from "../../../metadata/apply/thinning.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
@@ -13,15 +14,10 @@ import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { Erasure } from "../../../metadata/state/erasure.ts";
 import type { View } from "../../../metadata/state/view.ts";
 
-const TYPE_PREFIX = "application/json; source=";
 const SENDER_OPTION_PREFIX = "deadLettersOf:";
 
-export function queueStreamType(source: string): string {
-  return TYPE_PREFIX + source;
-}
-
 export function sourceOfQueue({ settings }: StreamEntry): string {
-  return settings.contentType.slice(TYPE_PREFIX.length);
+  return sourceOfQueueStreamType(settings.contentType);
 }
 
 /**

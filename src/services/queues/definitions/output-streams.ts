@@ -4,12 +4,16 @@
  * A job that is sent with the option `output` has a stream of events, which its sender can read: the start of each attempt, progress, and
  * finally the result or the reason why there is none. A worker adds events by sending a report.
  */
+
+import { parseOutputName } from "../../../domain/job-output-name.ts";
+import { OUTPUT_TTL_MS_MIN } from "../../../domain/limits.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { elementsOf, isJson, membersOf, stringMemberOf, toJsonLine } from "../../../lib/encoding/json-text.ts";
+import { isJobOutput } from "../../../metadata/state/job-outputs.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome, parseRef } from "../../../wire/jobs.ts";
-import { OUTPUT_TTL_MS_DEFAULT, OUTPUT_TTL_MS_MIN, type QueueSettings } from "../../../wire/queue-settings.ts";
+import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome } from "../../../wire/jobs.ts";
+import { OUTPUT_TTL_MS_DEFAULT, type QueueSettings } from "../../../wire/queue-settings.ts";
 import type { OutputPage, Report } from "./queue-service.ts";
 
 /** Why a job has left its queue without a result. */
@@ -72,24 +76,21 @@ export function outputPrefix(source: string, queueId: number): string {
   return `${source}/output/${queueId.toString(36)}-`;
 }
 
-/** The reverse of `outputName`. Returns null for any other name. */
-export function parseOutputName(name: string): { readonly queueId: number; readonly origin: JobOrigin } | null {
-  const [, ref] = /\/output\/([^/]+)$/.exec(name) ?? [];
-  const parsed = parseRef(ref ?? "");
-  if (parsed === null) return null;
-  const { prefix, ...origin } = parsed;
-  return { queueId: Number.parseInt(prefix, 36), origin };
-}
-
 /** Returns the output streams of one queue or, if `queueId` is null, of every queue that has ever read this source. */
 export function listOutputs(view: View, source: string, queueId: number | null, limit = Number.POSITIVE_INFINITY): OutputStream[] {
-  const directory = outputDirectory(source);
-  const prefix = queueId === null ? directory : outputPrefix(source, queueId);
-  return view.listStreams(prefix, null, limit).flatMap(({ name, settings }) => {
-    const origin = parseRef(name.slice(directory.length));
-    // Every output has a TTL, so a stream without one only looks like an output by its name.
-    return origin === null || settings.ttlSeconds === null ? [] : [{ name, origin }];
-  });
+  const prefix = queueId === null ? outputDirectory(source) : outputPrefix(source, queueId);
+  const outputs: OutputStream[] = [];
+  // Ordinary streams may have the same prefix, and must not use up the limit.
+  for (let after: string | null = null; outputs.length < limit; ) {
+    const streams = view.listStreams(prefix, after, limit - outputs.length);
+    for (const stream of streams) {
+      const output = parseOutputName(stream.name);
+      if (output?.source === source && isJobOutput(view, stream)) outputs.push({ name: stream.name, origin: output.origin });
+    }
+    after = streams.at(-1)?.name ?? null;
+    if (after === null) break;
+  }
+  return outputs;
 }
 
 export function plainEvent(event: Exclude<JobEvent, { readonly value: unknown }>): EventText {
@@ -105,7 +106,7 @@ export function progressEvents({ progress, steps }: Report, repeats: ReadonlySet
   return progress.map((value, index) => {
     const { type, text } = valueEvent("progress", value);
     const step = steps?.[index] ?? null;
-    // These members must follow `value`, because `streams/output-errors.ts` recognizes a worker's error by the start of its event.
+    // These members must follow `value`, because a node of 0.11.0 recognizes a worker's error by the start of its event.
     const ofStep = step === null ? "" : `,"step":${JSON.stringify(step.name)},"attempt":${step.attempt}`;
     return { type, text: text.slice(0, -1) + ofStep + (repeats?.has(index) === true ? REPEAT_ENDING : "}") };
   });

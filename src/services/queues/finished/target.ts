@@ -1,6 +1,7 @@
 /** Creates and checks the target stream or topic that a queue's setting `finishedJobs` names. */
 
 import { PicoError } from "../../../lib/errors.ts";
+import { namesJobOutput } from "../../../metadata/state/job-outputs.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { FINISHED_RETENTION_MS } from "../../../wire/queue-settings.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -21,6 +22,12 @@ export function finishedProducerId(queueId: number): string {
 /** Creates the target, unless it exists. */
 export async function ensureTarget(cluster: ClusterStreams, target: string): Promise<void> {
   await cluster.ensure(target, "application/json", null, { retention: { ms: FINISHED_RETENTION_MS, bytes: null } });
+}
+
+export function checkNotOutput(view: View, target: string): void {
+  if (!namesJobOutput(view, target)) return;
+  const message = `finishedJobs ${quoteInput(target)} is the name of a job's output; choose another stream`;
+  throw new PicoError("bad_request", message, { what: "finishedJobs" });
 }
 
 /** Throws if the finished jobs of the queues that read the target lead back to the source. Each job would then cause another, forever. */

@@ -15,6 +15,7 @@
  * is done, the queue stays in memory. It also sets an option on its hidden stream, by which `reader-lag-monitor.ts` loads it after a
  * restart.
  */
+import { queueStreamType } from "../../../domain/queue-stream-type.ts";
 import type { CleaningLimits } from "../../../engine/cleaning/base-writer.ts";
 import { encodeKept, mergeRuns, runsOf } from "../../../engine/cleaning/offset-runs.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -24,7 +25,7 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { ThinningReply, ThinningRequest } from "../../streams/cleaning/thinner.ts";
 import type { OtherQueues, QueueContext } from "../core/context.ts";
-import { awaitsThinning, queueStreamType, queuesOf } from "../definitions/directory.ts";
+import { awaitsThinning, queuesOf } from "../definitions/directory.ts";
 import { queueStreamName } from "../definitions/queue-service.ts";
 import type { ThinningPoint } from "./trim-points.ts";
 import { durableUnsettled } from "./unsettled.ts";

@@ -27,7 +27,7 @@ export class CatalogOutputs implements OutputSource {
 
   constructor(
     private readonly source: OutputSource,
-    selection: OutputSelection,
+    private readonly selection: OutputSelection,
   ) {
     const search = selection.search.toLowerCase();
     for (const queuePrefix of source.listedPrefixes()) {
@@ -51,6 +51,13 @@ export class CatalogOutputs implements OutputSource {
     // A hyphen sorts before the digits with which the names of the real outputs go on.
     const placeholder: Placeholder = { name: `${queuePrefix}-`, ttlSeconds: 0, isClosed: true, tail: 0, isPlaceholder: true };
     return { outputs: compareNames(placeholder.name, after) > 0 ? [placeholder] : [], next: null, readCount: 0 };
+  }
+
+  /** Call it for each output that has a stream. All outputs of its queue may have one, and the queue then has no placeholder. */
+  noteOutputStream(name: string): void {
+    const folder = parentOf(name);
+    const isMatch = folder.toLowerCase().includes(this.selection.search.toLowerCase());
+    if (isMatch && mayGroup(folder, this.selection)) this.#groupedFolders.add(folder);
   }
 
   /** Returns the outermost grouped folder that has this name in it, or null. */

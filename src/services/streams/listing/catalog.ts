@@ -8,6 +8,7 @@ import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { isJobOutput } from "../../../metadata/state/job-outputs.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { sortKeyOf } from "../../../metadata/tables/name-index.ts";
 import { CatalogOutputs, isPlaceholder, type OutputSelection } from "./catalog-outputs.ts";
@@ -89,6 +90,7 @@ export async function scanCatalog({ clock, view, outputs, isHidden }: CatalogDep
       return finish(position);
     }
     const { name } = entry;
+    if (isStream(entry) && isJobOutput(view, entry)) selectedOutputs.noteOutputStream(name);
     const folder = hasFolders ? folderOf(name, prefix) : selectedOutputs.groupedFolderOf(name);
     const last = groups.at(-1);
     const openGroup = folder !== null && last?.folder === folder ? last : null;

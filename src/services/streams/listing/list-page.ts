@@ -21,6 +21,8 @@ export class ListPage {
     [range, ...laterRanges]: NameRanges,
     after: string | null,
     private readonly limit: number,
+    /** Gets the name of an output, or the prefix of all outputs of a queue. */
+    private readonly isOutputWanted: (name: string) => boolean,
   ) {
     this.next = after;
     this.#range = range;
@@ -37,13 +39,15 @@ export class ListPage {
    */
   nextPart(itemsMax: number): MaybePromise<readonly ListItem[]> {
     const limit = Math.min(itemsMax, this.limit - this.#itemCount);
-    const listed = this.deps.streams.list({ prefix: this.#range.prefix, after: this.next, limit, isContinuation: this.#outputs !== null });
+    const { isOutputWanted } = this;
+    const isContinuation = this.#outputs !== null;
+    const listed = this.deps.streams.list({ prefix: this.#range.prefix, after: this.next, limit, isContinuation, isOutputWanted });
     return listed instanceof Promise ? listed.then((ready) => this.#merge(ready, limit)) : this.#merge(listed, limit);
   }
 
   #merge(listed: ListResult, limit: number): MaybePromise<readonly ListItem[]> {
     const { prefix, isExact } = this.#range;
-    this.#outputs ??= new OutputCursor(this.deps.outputs, [this.#range], this.next);
+    this.#outputs ??= new OutputCursor(this.#wantedOutputs(), [this.#range], this.next);
     const outputs = this.#outputs;
     const streams = isExact ? listed.items.filter(({ name }) => name === prefix) : listed.items;
     const items: ListItem[] = [];
@@ -66,6 +70,11 @@ export class ListPage {
     else if (this.#itemCount === this.limit) this.#isEnded = true;
     else if (items.length < limit) return this.#askQueue(outputs).then(() => items);
     return items;
+  }
+
+  #wantedOutputs(): OutputSource {
+    const { outputs } = this.deps;
+    return { listedPrefixes: () => outputs.listedPrefixes().filter(this.isOutputWanted), list: (...request) => outputs.list(...request) };
   }
 
   #endRange(): void {

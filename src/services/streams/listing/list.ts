@@ -6,6 +6,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { isJobOutput } from "../../../metadata/state/job-outputs.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { sortKeyOf } from "../../../metadata/tables/name-index.ts";
@@ -31,13 +32,13 @@ export class StreamLister {
     return refreshed === null ? this.#list(request) : refreshed.then(() => this.#list(request));
   }
 
-  /** Adds the next streams to `items`. Yields to the event loop while it skips expired streams, as there can be any number of them. */
+  /** Adds the next streams to `items`. Yields to the event loop while it skips streams, as there can be any number of them. */
   #list(request: ListRequest, items: ListItem[] = []): MaybePromise<ListResult> {
     const slices = new TimeSlicer(this.deps.clock);
     for (let after = request.after; ; ) {
       const entries = entriesByName(this.deps.metadata.view, request.prefix, after, request.limit + 1);
       for (const entry of entries) {
-        if ("streamId" in entry && this.deps.isExpired(entry)) {
+        if ("streamId" in entry && this.#isSkipped(entry, request)) {
           const pause = slices.step(0);
           if (pause !== null) return pause.then(() => this.#list({ ...request, after: entry.name }, items));
           continue;
@@ -49,6 +50,10 @@ export class StreamLister {
       if (last === undefined || entries.length <= request.limit) return { items, hasMore: false };
       after = last.name;
     }
+  }
+
+  #isSkipped(entry: StreamEntry, { isOutputWanted }: ListRequest): boolean {
+    return this.deps.isExpired(entry) || (isJobOutput(this.deps.metadata.view, entry) && isOutputWanted?.(entry.name) === false);
   }
 
   /** Omits the fields that only the owner knows unless the ownership gate is open. */

@@ -12,7 +12,7 @@ import { KAFKA_ON_ANY_PORT, type KafkaNode, startKafkaNode } from "../support/no
 
 setDefaultTimeout(120_000);
 
-const OUTPUTS = Array.from({ length: LISTED_TOPICS_MAX + 10 }, (_, at) => `emails.output.c-0-${at}-1`);
+const CHATS = Array.from({ length: LISTED_TOPICS_MAX + 10 }, (_, at) => `emails.chat.${at}`);
 const warnings: string[] = [];
 let node: KafkaNode;
 let early: ConsumerClient;
@@ -35,15 +35,15 @@ beforeAll(async () => {
   node = await startKafkaNode({ kafka: { ...KAFKA_ON_ANY_PORT, sessionTimeoutMs: 300_000 } }, log);
   await Promise.all(["emails", "orders"].map(create));
   early = await memberOf("everything", ".*");
-  await mapConcurrently(OUTPUTS, 128, create);
+  await mapConcurrently(CHATS, 128, create);
 });
 afterAll(() => node[Symbol.asyncDispose]());
 
-test("job output does not hide other topics, and what a client produces to or fetches from stays in the list", async () => {
+test("a crowd of streams does not hide other topics, and what a client produces to or fetches from stays in the list", async () => {
   const listed = await listTopics();
   expect([listed.size, listed.has("emails"), listed.has("orders")]).toEqual([LISTED_TOPICS_MAX, true, true]);
-  expect(warnings.join()).toContain("list of all topics leaves out job output");
-  const [produced = "", fetched = ""] = OUTPUTS.filter((topic) => !listed.has(topic));
+  expect(warnings.join()).toContain("list of all topics leaves out names");
+  const [produced = "", fetched = ""] = CHATS.filter((topic) => !listed.has(topic));
   using client = await node.connect();
   const partitionData = [{ index: 0, records: buildBatch([textRecord("x")]) }];
   await client.request("Produce", 9, { acks: -1, topicData: [{ name: produced, partitionData }] });
@@ -54,8 +54,8 @@ test("job output does not hide other topics, and what a client produces to or fe
 
 test("a producer that has used more topics than a list holds can still ask for all their leaders", async () => {
   using client = await node.connect();
-  const { topics } = await client.request("Metadata", 12, { topics: OUTPUTS.map((name) => ({ name })) });
-  expect(topics.filter(({ errorCode }) => errorCode === 0)).toHaveLength(OUTPUTS.length);
+  const { topics } = await client.request("Metadata", 12, { topics: CHATS.map((name) => ({ name })) });
+  expect(topics.filter(({ errorCode }) => errorCode === 0)).toHaveLength(CHATS.length);
 });
 
 test("the pages of DescribeTopicPartitions have every topic", async () => {
@@ -66,10 +66,10 @@ test("the pages of DescribeTopicPartitions have every topic", async () => {
     names.push(...page.topics.map(({ name }) => name));
   }
   names.push(...page.topics.map(({ name }) => name));
-  expect(names).toEqual(["emails", ...OUTPUTS, "orders"].sort());
+  expect(names).toEqual(["emails", ...CHATS, "orders"].sort());
 });
 
-test("a pattern finds a topic that sorts after all job output", async () => {
+test("a pattern finds a topic that sorts after the crowd", async () => {
   expect((await memberOf("late", "ord.*")).assignment).toHaveLength(1);
 });
 

@@ -12,7 +12,9 @@ const numbered = (prefix: string, count: number) => Array.from({ length: count }
 
 function choose(room: number, unused: readonly string[], used: readonly string[] = []): string[] {
   const choice = new TopicChoice();
-  for (const name of [...unused, ...used].sort()) choice.add(name, used.includes(name) ? used.indexOf(name) : null);
+  for (const name of [...unused, ...used].sort()) {
+    choice.add(name, used.includes(name) ? used.indexOf(name) : null, { isJobOutput: name.includes("/output/c-") });
+  }
   return choice.choose(room);
 }
 

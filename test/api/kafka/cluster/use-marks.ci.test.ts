@@ -21,10 +21,10 @@ async function isListed(node: KafkaNode, topic: string): Promise<boolean> {
 test("a topic that was fetched before a crowd came is still listed after a restart, and its mark is not shown", async () => {
   const directory = mkdtempSync(join(tmpdir(), "pico-marks-"));
   const settings = { ...settingsIn(directory, 1), auth: { isRequired: false, bootstrapToken: null } };
-  // The last name of job output is the first to be left out.
-  const topic = "chat.output.c-0-9999-2";
+  // The last name of a crowd is the first to be left out.
+  const topic = "chat.room.c-0-9999-2";
   const name = `/${topic.replaceAll(".", "/")}`;
-  const outputs = Array.from({ length: LISTED_TOPICS_MAX }, (_, at) => `/chat/output/c-0-${at}-1`);
+  const crowd = Array.from({ length: LISTED_TOPICS_MAX }, (_, at) => `/chat/room/c-0-${at}-1`);
   try {
     {
       await using node = await startKafkaNode(settings);
@@ -32,7 +32,7 @@ test("a topic that was fetched before a crowd came is still listed after a resta
       await create(name);
       using client = await node.connect();
       await client.request("Fetch", 12, { topics: [{ topic, partitions: [{ partition: 0, partitionMaxBytes: 1000 }] }] });
-      await mapConcurrently(outputs, 256, create);
+      await mapConcurrently(crowd, 256, create);
       await eventually("the topic is marked", () => isListed(node, topic));
     }
     await using node = await startKafkaNode(settings);

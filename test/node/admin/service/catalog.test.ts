@@ -4,6 +4,7 @@ import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { outputName } from "../../../../src/services/queues/definitions/output-streams.ts";
 import type { CatalogRequest } from "../../../../src/services/streams/listing/catalog.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
+import { STATE_STREAM } from "../../../../src/services/streams/stream-service.ts";
 import { append, create, entryOf, NodeGroup, ownerOf } from "../../../services/ownership/node-group.ts";
 import { settled } from "../../../support/manual-clock.ts";
 
@@ -94,7 +95,10 @@ test("the streams with the output of jobs have a count of their own", async () =
   using group = new NodeGroup();
   const node = await group.start(1);
   const output = outputName("/jobs", 100, { segmentId: 0, offset: 7, timestampMs: 1_790_000_000_000 });
-  for (const name of [output, "/jobs/output/report"]) await create(node, name);
+  const lookalike = outputName("/games", 100, { segmentId: 0, offset: 7, timestampMs: 1_790_000_000_000 });
+  const request = { ...STATE_STREAM, contentType: "application/json", ttlSeconds: 86_400n, records: [] };
+  await settled(node.streams.create({ ...request, name: output, isInternal: true }));
+  await settled(node.streams.create({ ...request, name: lookalike }));
   const { view } = node.metadata;
   expect([view.listedStreamCount, view.jobOutputCount]).toEqual([2, 1]);
   await settled(node.streams.delete(output));

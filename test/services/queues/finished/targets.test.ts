@@ -1,6 +1,8 @@
 /** The streams that `finishedJobs` may name, and what happens while one takes no records. */
+
 import { expect, spyOn, test } from "bun:test";
 import { Intake } from "../../../../src/services/queues/core/intake/intake.ts";
+import { outputName } from "../../../../src/services/queues/definitions/output-streams.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { append, propose } from "../../ownership/node-group.ts";
@@ -16,10 +18,11 @@ const withoutLookahead = () => spyOn(Intake.prototype, "lookAhead").mockResolved
 
 test("the source, the dead letters, outputs and internal streams are refused", async () => {
   using stage = await Stage.start();
+  const queueId = stage.node.metadata.view.streamByName("queue jobs")?.streamId ?? 0;
   const problems = {
     "/jobs": "is the queue's source",
     "/jobs/dead": "deadLetters",
-    "/jobs/output/1-0-0-1": "output",
+    [outputName("/jobs", queueId, { segmentId: 0, offset: 0, timestampMs: 1_790_000_000_000 })]: "output",
     "/_sys/audit": "reserved",
     "queue jobs": "name",
     "": "name",

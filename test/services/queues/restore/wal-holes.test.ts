@@ -1,7 +1,8 @@
 /** After a start with `--accept-missing`, a queue's hidden stream may lack any of its records. */
+
 import { expect, test } from "bun:test";
+import { queueStreamType } from "../../../../src/domain/queue-stream-type.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
-import { queueStreamType } from "../../../../src/services/queues/definitions/directory.ts";
 import { textHeader } from "../../../../src/services/queues/definitions/record-headers.ts";
 import { STATE_STREAM } from "../../../../src/services/streams/stream-service.ts";
 import { settled } from "../../../support/manual-clock.ts";

@@ -100,7 +100,7 @@ test.each(["a plain send", "another parent's child"])(
   },
 );
 
-test("only a stream with an output's name and TTL needs consent", async () => {
+test("only the output of an existing queue needs consent", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
   const { view } = queue.node.core.metadata;
@@ -110,8 +110,8 @@ test("only a stream with an output's name and TTL needs consent", async () => {
     await queue.node.create(name, headers);
     return isOutputOfQueue(view, view.streamByName(name));
   };
-  expect(await needsConsent(`/jobs${prefix}-0-1-5`, TTL)).toBe(true);
-  expect(await needsConsent(`/jobs${prefix}-0-2-5`, { "pico-ttl": "60" })).toBe(false);
-  expect(await needsConsent(`/other${prefix}-0-1-5`, TTL)).toBe(false);
-  expect(await needsConsent(`/jobs${prefixOfSource}-0-1-5`, TTL)).toBe(false);
+  expect(await needsConsent(`/jobs${prefix}-0-1-1790000000000`, TTL)).toBe(true);
+  expect(await needsConsent(`/jobs${prefix}-2027-11-19`, TTL)).toBe(false);
+  expect(await needsConsent(`/other${prefix}-0-1-1790000000000`, TTL)).toBe(false);
+  expect(await needsConsent(`/jobs${prefixOfSource}-0-1-1790000000000`, TTL)).toBe(false);
 });

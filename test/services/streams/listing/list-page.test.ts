@@ -34,7 +34,7 @@ class Names {
       .filter((name) => name.startsWith(prefix) && name > (after ?? ""))
       .sort()
       .slice(0, limit)
-      .map((name) => ({ name, streamId: 1 }));
+      .map((name) => ({ name, streamId: 1, settings: { contentType: "text/plain" } }));
 
   readonly #source = {
     listedPrefixes: () => [...this.outputs.keys()].sort(),
@@ -52,7 +52,7 @@ class Names {
       const found = this.#listStreams(request.prefix, request.after, request.limit + 1);
       return { items: found.slice(0, request.limit), hasMore: found.length > request.limit };
     };
-    const page = new ListPage({ streams: { list }, outputs: this.#source }, [{ prefix, isExact: false }], after, limit);
+    const page = new ListPage({ streams: { list }, outputs: this.#source }, [{ prefix, isExact: false }], after, limit, () => true);
     const names = [];
     while (!page.isEnded) names.push(...(await page.nextPart(4)).map(({ name }) => name));
     return { names, next: page.next };

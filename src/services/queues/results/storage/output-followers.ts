@@ -28,6 +28,10 @@ export function isFollowRenewalDue(metadata: LeaseSource, queueId: number): bool
   return leaseLeftMs(metadata, queueId) < FOLLOW_LEASE_MS / 2;
 }
 
+export function hasFollowLease(metadata: LeaseSource, queueId: number): boolean {
+  return leaseLeftMs(metadata, queueId) > 0;
+}
+
 /** Returns 0 or less if there is no lease, or if it has run out. */
 function leaseLeftMs(metadata: LeaseSource, queueId: number): number {
   const untilMs = metadata.view.streamById(queueId)?.settings.options?.[LEASE_OPTION];
@@ -49,7 +53,7 @@ export class OutputFollowers {
   /** Whether there are any followers, including one whose first lease is being stored. */
   get exist(): boolean {
     const { metadata, queueId } = this.context;
-    return this.#renewal !== null || this.readers.canMatchUnder(this.#prefix) || leaseLeftMs(metadata, queueId) > 0;
+    return this.#renewal !== null || this.readers.canMatchUnder(this.#prefix) || hasFollowLease(metadata, queueId);
   }
 
   /**
@@ -69,7 +73,7 @@ export class OutputFollowers {
     const { clock, metadata, queueId } = this.context;
     if (!isFollowRenewalDue(metadata, queueId)) return true;
     // Under a valid lease, new outputs have been getting real streams all along, so there is nothing to spill.
-    const haveAllStreams = leaseLeftMs(metadata, queueId) > 0 || (await spillEarlier());
+    const haveAllStreams = hasFollowLease(metadata, queueId) || (await spillEarlier());
     const options = { [LEASE_OPTION]: Math.floor(metadata.databaseNowMs()) + FOLLOW_LEASE_MS };
     const proposal = metadata.propose({ type: "set_options", scopeId: queueId, options, retention: {} });
     const outcome = await awaitOutcome(clock, proposal, this.#prefix);

@@ -18,6 +18,7 @@
  * - No output is copied in order to keep it, because the disk may be full. So a pack that is needed also keeps all later packs.
  */
 
+import { parseOutputName } from "../../../../domain/job-output-name.ts";
 import { COMMANDS_PER_BATCH_MAX } from "../../../../domain/limits.ts";
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
 import { isPicoError, unavailable } from "../../../../lib/errors.ts";
@@ -27,7 +28,7 @@ import { type DiscardedResults, KEEP_REASONS, type KeepReason } from "../../../.
 import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { Effects } from "../../../coordination/tracked-change.ts";
 import type { ExpiryCheck } from "../../core/job-stream-types.ts";
-import { type OutputStream, outputPrefix, parseOutputName } from "../../definitions/output-streams.ts";
+import { type OutputStream, outputPrefix } from "../../definitions/output-streams.ts";
 import { type InlineStream, isMarker, sizeOfTexts, toRow } from "../../state/job-streams/inline-streams.ts";
 import { outputNameOf } from "./base/job-stream-names.ts";
 import type { StorageContext } from "./base/storage-context.ts";

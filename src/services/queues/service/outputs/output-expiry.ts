@@ -8,42 +8,26 @@
  * One kind of job keeps its output for longer: a child job that became a dead letter and was redriven. Its parent may still read its
  * result, so the queue reports it as ended only once the parent has ended too (`workflows/children/parent-finder.ts`).
  */
+
+import { type OutputName, parseOutputName } from "../../../../domain/job-output-name.ts";
 import { isPicoError } from "../../../../lib/errors.ts";
-import { liveEntry } from "../../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
+import { findOutputOfQueue, isJobOutput } from "../../../../metadata/state/job-outputs.ts";
 import type { View } from "../../../../metadata/state/view.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
-import { OUTPUT_TTL_MS_MIN } from "../../../../wire/queue-settings.ts";
 import type { OwnerCall } from "../../../cluster/owner-calls.ts";
 import type { ExpiryConsent } from "../../../streams/service/deadlines.ts";
 import type { CoordinatorDeps } from "../../coordinator/coordinator.ts";
-import { sourceOfQueue } from "../../definitions/directory.ts";
-import { outputName, parseOutputName } from "../../definitions/output-streams.ts";
-import { queueStreamName } from "../../definitions/queue-service.ts";
 
 type ExpiryDeps = Pick<CoordinatorDeps, "log" | "onFatal">;
 type Consents = Map<number, ExpiryConsent>;
 type HaveJobsEnded = OwnerCall<[JobOrigin[]], boolean[]>;
 
-type Output = NonNullable<ReturnType<typeof parseOutputName>> & { readonly streamId: number };
+type Output = OutputName & { readonly streamId: number };
 
-/**
- * Whether the stream is a job's output whose queue must be asked before it expires. A queue never gives an output a TTL below
- * `OUTPUT_TTL_MS_MIN`, so a stream with a shorter one expires like any other.
- */
-export function isOutputOfQueue(view: View, { name, settings }: StreamEntry): boolean {
-  return (settings.ttlSeconds ?? 0) >= OUTPUT_TTL_MS_MIN / 1000 && findOutputOfQueue(view, name) !== null;
-}
-
-/**
- * Returns the queue's id and the job's origin, which are both part of an output's name. Returns null unless that queue exists, and would
- * give exactly this name to the job's output.
- */
-export function findOutputOfQueue(view: View, name: string): ReturnType<typeof parseOutputName> {
-  const output = parseOutputName(name);
-  const queue = output === null ? null : liveEntry(view, output.queueId);
-  if (output === null || queue === null || !queue.name.startsWith(queueStreamName(""))) return null;
-  return name === outputName(sourceOfQueue(queue), output.queueId, output.origin) ? output : null;
+/** Whether the stream is a job's output whose queue must be asked before it expires. */
+export function isOutputOfQueue(view: View, entry: StreamEntry): boolean {
+  return entry.settings.ttlSeconds !== null && findOutputOfQueue(view, entry.name) !== null && isJobOutput(view, entry);
 }
 
 /** Asks each queue, in one call, which of these outputs may expire. The result is by stream id, and omits a queue whose call has failed. */

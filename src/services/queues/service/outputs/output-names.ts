@@ -10,10 +10,12 @@
  * - `revealEarly`: a reader follows the name, so the stream is created even before the job's first event.
  * - `followAll`: a pattern matches the outputs of a whole queue, so they get streams for as long as it is followed.
  */
-import { isJobOutputName } from "../../../../domain/job-output-name.ts";
+
+import { parseOutputName } from "../../../../domain/job-output-name.ts";
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../../lib/errors.ts";
 import { refreshView, requireCurrentView } from "../../../../metadata/log/refresh-view.ts";
+import { findOutputOfQueue, namesJobOutput } from "../../../../metadata/state/job-outputs.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
 import { type OwnerCall, readOnly } from "../../../cluster/owner-calls.ts";
 import type { JobOutputs } from "../../../readers/job-outputs.ts";
@@ -22,8 +24,7 @@ import type { Coordinator, CoordinatorDeps } from "../../coordinator/coordinator
 import type { CallKinds } from "../../core/calls.ts";
 import { type OutputUse, queueOfStream } from "../../definitions/queue-service.ts";
 import { SPILLED_OUTPUTS_MAX } from "../../results/storage/moves/bulk-spills.ts";
-import { isFollowRenewalDue } from "../../results/storage/output-followers.ts";
-import { findOutputOfQueue } from "./output-expiry.ts";
+import { hasFollowLease, isFollowRenewalDue } from "../../results/storage/output-followers.ts";
 import { OutputPrefixes } from "./output-prefixes.ts";
 
 const CONCURRENT_NAMES_MAX = 64;
@@ -56,15 +57,28 @@ export class OutputNames implements JobOutputs, OutputSource {
     );
   }
 
+  isOutput(name: string): boolean {
+    return namesJobOutput(this.deps.metadata.view, name);
+  }
+
+  /** Like `isOutput`, but first catches up with the command log if the view may be too old to show the output or its queue. */
+  async isOutputNow(name: string): Promise<boolean> {
+    const { metadata, cluster } = this.deps;
+    if (parseOutputName(name) !== null && !cluster.exists(name)) await requireCurrentView(metadata);
+    return this.isOutput(name);
+  }
+
   /**
    * Call it before a request that names a stream. If the name is that of a job's output with events, the stream exists once this resolves.
    * Returns null if there is nothing to wait for. `use` says whether the request reads, follows or changes the stream.
    */
   reveal(name: string, use: OutputUse): Promise<void> | null {
-    if (!isJobOutputName(name)) return null;
+    if (parseOutputName(name) === null) return null;
+    const exists = this.deps.cluster.exists(name);
+    if (exists && !this.isOutput(name)) return null;
     // If the stream exists, a read needs nothing more. But a crash may have left a copy of its records in the queue, and that copy must be
     // removed before the stream grows or is deleted.
-    return use !== "change" && this.deps.cluster.exists(name) ? null : this.#ask(name, use);
+    return use !== "change" && exists ? null : this.#ask(name, use);
   }
 
   /** Asks the output's queue to give it a stream. It does nothing if no existing queue has an output of this name. */
@@ -86,13 +100,19 @@ export class OutputNames implements JobOutputs, OutputSource {
   }
 
   async followNames(names: Iterable<string>): Promise<void> {
-    const outputs = [...names].filter(isJobOutputName);
+    const outputs = [...names].filter((name) => parseOutputName(name) !== null);
     await mapConcurrently(outputs, CONCURRENT_NAMES_MAX, (name) => this.#unlessCorrupt(this.reveal(name, "follow")));
   }
 
   /** Returns, for each queue, the text with which the names of its outputs begin. */
   prefixes(): readonly string[] {
     return this.#prefixes.all();
+  }
+
+  isFollowed(output: string): boolean {
+    const { metadata } = this.deps;
+    const queueId = findOutputOfQueue(metadata.view, output)?.queueId;
+    return queueId !== undefined && hasFollowLease(metadata, queueId);
   }
 
   /** Returns the prefixes of only those queues that may have outputs without a stream, and that a list of streams must therefore ask. */

@@ -1,5 +1,7 @@
 /** Lists name the outputs that have no streams. `test/services/streams/listing/list-page.test.ts` has the cases of the merge. */
+
 import { expect, test } from "bun:test";
+import { PicoClient } from "../../../../../src/client/index.ts";
 import { MemoryNode } from "../../../../support/memory-node.ts";
 import { AUTH, issue, ok, ROOT, statusOf } from "../../../auth/secure-cluster.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
@@ -17,9 +19,34 @@ test("another node lists inline, packed and spilled outputs, leaves out deleted 
   await queue.node.delete(deleted);
   const other = await cluster.start(2);
   const inline = await cluster.during(addResult(queue));
-  const page = await cluster.during(ok(null, `${other.url}/`));
+  const page = await cluster.during(ok(null, `${other.url}/?outputs=true`));
   expect([namesOf(page), page.next, outputStreams(queue)]).toEqual([["/jobs", packed, spilled, inline], undefined, [spilled]]);
   expect(page.items[1]).toEqual({ ...page.items[2], name: packed, start_seq: 0, next_seq: 1 });
+});
+
+test("outputs are listed only on request, with or without streams, and a list without them asks no queue", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const outputs = [await addResult(queue), await addResult(queue)];
+  await queue.eventsOf(outputs[0]);
+  const ordinary = "/jobs/output/report";
+  await queue.node.create(ordinary);
+  const other = await cluster.start(2);
+  const list = async (query: string) => namesOf(await cluster.during(ok(null, `${other.url}/?${query}`)));
+  expect(await list("prefix=/jobs/output&match=segments")).toEqual([...outputs, ordinary]);
+  expect(await list("prefix=/jobs/output/&outputs=false")).toEqual([ordinary]);
+  expect(await statusOf(null, `${other.url}/?outputs=yes`)).toBe(400);
+  cluster.unreachable.add(1);
+  expect(await list("limit=2")).toEqual(["/jobs", ordinary]);
+  expect(await list("prefix=/jobs/")).toEqual([ordinary]);
+});
+
+test("the catalog groups the outputs of a queue that has given a stream to each", async () => {
+  await using node = await MemoryNode.start();
+  const queue = new PicoClient({ url: node.pico }).queue("jobs");
+  await queue.create();
+  for (const value of [1, 2]) await queue.job(await queue.send(value, { output: true })).outputStream();
+  expect(namesOf(await ok(null, `${node.admin}/admin/catalog?groupOutputs=true`))).toEqual(["/jobs", "/jobs/output/"]);
 });
 
 test("a page ends before a queue that cannot be reached, and the next one fails until it can", async () => {
@@ -29,9 +56,9 @@ test("a page ends before a queue that cannot be reached, and the next one fails 
   await queue.node.create("/later");
   const other = await cluster.start(2);
   cluster.unreachable.add(1);
-  const first = await cluster.during(ok(null, `${other.url}/`));
+  const first = await cluster.during(ok(null, `${other.url}/?outputs=true`));
   expect(namesOf(first)).toEqual(["/jobs"]);
-  const nextUrl = `${other.url}/?cursor=${first.next}`;
+  const nextUrl = `${other.url}/?outputs=true&cursor=${first.next}`;
   expect(await cluster.during(statusOf(null, nextUrl))).toBe(503);
   expect(namesOf(await cluster.during(ok(null, `${other.url}/?prefix=/l`)))).toEqual(["/later"]);
   cluster.unreachable.delete(1);
@@ -48,7 +75,7 @@ test("a list needs neither the database nor the node of a queue that has had no 
   expect(other.core.cluster.isOwnedHere(other.core.metadata.view.streamByName("queue plain"))).toBe(true);
   cluster.unreachable.add(2);
   cluster.isDatabaseDown = true;
-  const page = await cluster.during(ok(null, `${queue.node.url}/`));
+  const page = await cluster.during(ok(null, `${queue.node.url}/?outputs=true`));
   expect([namesOf(page), page.next]).toEqual([["/jobs", name, "/plain"], undefined]);
 });
 

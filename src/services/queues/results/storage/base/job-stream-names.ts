@@ -3,8 +3,9 @@
  * with which of the two is meant.
  */
 
+import { parseOutputName } from "../../../../../domain/job-output-name.ts";
 import type { JobOrigin } from "../../../../../wire/jobs.ts";
-import { outputName, parseOutputName } from "../../../definitions/output-streams.ts";
+import { outputName } from "../../../definitions/output-streams.ts";
 import { parseStepStreamName, stepStreamName } from "../../../definitions/step-stream-names.ts";
 import type { JobStreamKey } from "../../../state/job-streams/parked-index.ts";
 import type { QueueState } from "../../../state/state.ts";

@@ -19,11 +19,12 @@
  *   packed copy.
  */
 
+import { parseOutputName } from "../../../../../domain/job-output-name.ts";
 import { mapConcurrently } from "../../../../../lib/async/map-concurrently.ts";
 import { TurnsByName } from "../../../../../lib/async/turns-by-name.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../../../lib/errors.ts";
 import { originOfEntry } from "../../../core/endings/ending-job.ts";
-import { outputTtlSecondsOf, parseOutputName } from "../../../definitions/output-streams.ts";
+import { outputTtlSecondsOf } from "../../../definitions/output-streams.ts";
 import type { CommandPosition, InlineRecordsRow } from "../../../state/format/record.ts";
 import { type InlineStream, isMarker, toRow } from "../../../state/job-streams/inline-streams.ts";
 import { isOutput } from "../base/job-stream-names.ts";

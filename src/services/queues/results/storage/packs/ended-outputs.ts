@@ -2,8 +2,8 @@
  * Finds the outputs in the queue's state that are ready to be packed, which means moved to a hidden stream where they expire after their
  * TTL (`../moves/packer.ts`). An output is ready if it is closed, its job has no entry, and no parent job needs it for longer.
  */
+import { parseOutputName } from "../../../../../domain/job-output-name.ts";
 import type { JobOrigin } from "../../../../../wire/jobs.ts";
-import { parseOutputName } from "../../../definitions/output-streams.ts";
 import type { Entry } from "../../../state/entries/entry.ts";
 import { isMarker } from "../../../state/job-streams/inline-streams.ts";
 import type { QueueState } from "../../../state/state.ts";

@@ -9,9 +9,10 @@
  * The fourth place, the packed outputs of ended jobs, cannot be searched without a read.
  */
 
+import { parseOutputName } from "../../../../../domain/job-output-name.ts";
 import type { View } from "../../../../../metadata/state/view.ts";
 import type { JobOrigin } from "../../../../../wire/jobs.ts";
-import { listOutputs, parseOutputName } from "../../../definitions/output-streams.ts";
+import { listOutputs } from "../../../definitions/output-streams.ts";
 import { stepStreamName, stepStreamPrefix } from "../../../definitions/step-stream-names.ts";
 import { type InlineStream, toRow } from "../../../state/job-streams/inline-streams.ts";
 import type { ParkedJob } from "../../../state/job-streams/parked-jobs.ts";
