@@ -260,7 +260,7 @@ export async function redriveQueue(name, id) {
   return { skipped: 0, ...(await sendJson("POST", `${queuePath(name)}/redrive${encodeQuery({ id })}`, {})) };
 }
 
-/** Returns `{ purged, readers }`: the number of jobs or dead letters, and the groups and subscriptions that lose unread records. */
+/** Returns `{ purged, readers }`: the number of jobs or dead letters, and the groups and subscriptions for which the records stay. */
 export function purgeQueue(name, dead) {
   return sendJson("POST", `${queuePath(name)}/purge?readers=true`, { dead });
 }

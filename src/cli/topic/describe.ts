@@ -6,11 +6,13 @@ import { type ClientSettings, readClientSettings } from "../connection/client-fl
 import { openStream, openTopic } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { printColumnNames } from "../streams/column-names.ts";
 import { printColumnNotes } from "./column-notes.ts";
 import { decisionTable, hotKeyTable, layoutJson, type SegmentExtent, segmentTable } from "./layout-lines.ts";
 import { describeCommon, settingsJson, settingsLines } from "./settings-lines.ts";
+import { findTrimmingQueues } from "./trimming-queues.ts";
 
 const EXTENT_REQUESTS_MAX = 8;
 /** The command must stay useful while an owner does not respond. */
@@ -21,7 +23,8 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
   summary: "print the settings, and each segment with its key range, owner and load",
   description: [
     `Prints the settings, for example "name=/orders partitions=8 ${describeCommon({ retentionMs: 7 * 86_400_000 })}". While files are on, ` +
-      "their format, number, lag in records, location and any error follow. For a plain stream, that is all.",
+      "their format, number, lag in records, location and any error follow. Each queue that removes finished jobs from it gets a " +
+      "line. For a plain stream, that is all.",
     "For a topic, a table follows with each partition or active segment: its share of the keys, the node that owns it, its recent " +
       'appends per second, and its first and next sequence numbers. A "-" is unknown. The latest splits and merges come last, with ' +
       "their reasons, including those that were skipped.",
@@ -42,7 +45,9 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
     const topic = openTopic(client, operand);
     const isJson = values.isOn("--json");
     const settings = await topic.settings();
-    const [json, lines] = [settingsJson(topic.name, settings), settingsLines(topic.name, settings)];
+    const trimmedBy = client.protocol === "pico" ? await findTrimmingQueues(client, topic.name) : [];
+    const json = { ...settingsJson(topic.name, settings), ...(trimmedBy.length > 0 && { trimmedBy }) };
+    const lines = [...settingsLines(topic.name, settings), ...trimmedBy.map((queue) => `trimmed-by-queue=${toPlainLine(queue)}`)];
     if (!isJson) {
       printColumnNames(self, settings.columns);
       printColumnNotes({ self, values }, settings.filesStatus?.columnNotes ?? []);

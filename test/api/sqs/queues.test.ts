@@ -79,6 +79,21 @@ describe("a queue", () => {
     expect([await retentionOf("/kept"), (await queue.attributes()).MessageRetentionPeriod]).toEqual(["60000", "60"]);
   });
 
+  test("trims in spite of its own retention, but yields to one that its stream is given", async () => {
+    const trims = async () => (await (await fetch(`${node.pico}/_sys/queues/audited`)).json()).trim;
+    const queue = await client.createQueue("audited");
+    expect(await trims()).toBe(true);
+    await queue.call("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: "600" } });
+    expect([await retentionOf("/audited"), await trims()]).toEqual(["600000", true]);
+
+    await new PicoClient({ endpoint: node.pico }).topic("/audited").updateSettings({ retentionMs: 604_800_000 });
+    expect(await trims()).toBe(false);
+    for (const seconds of ["604800", "60"]) {
+      await queue.call("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: seconds } });
+      expect([await retentionOf("/audited"), await trims()]).toEqual(["604800000", false]);
+    }
+  });
+
   test("leaves the retention and the records of an existing stream alone", async () => {
     await fetch(`${node.pico}/events`, { method: "PUT" });
     const queue = await client.createQueue("events", { MessageRetentionPeriod: "60" });

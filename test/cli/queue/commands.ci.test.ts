@@ -531,5 +531,5 @@ test("purge names a group that has not read a job that has just finished", async
   }
   await start("work behind --until-empty", shell("true"));
   expect((await start("purge behind --dead")).errors).toBe("purged=0\n");
-  expect((await start("purge behind")).errors).toMatch(/^purged=0\n.*discards records that group "audit" has not read\n$/);
+  expect((await start("purge behind")).errors).toMatch(/^purged=0\n.*stay until group "audit" has read them\n$/);
 });

@@ -31,3 +31,12 @@ test("--update changes the format of files, but a table counts as Parquet files"
   expect(await filesAfter("--files parquet --columns total:long")).toBe("iceberg");
   expect(await filesAfter("--retention 2d")).toBe("iceberg");
 });
+
+test("describe names each queue that trims the stream, until a retention stops it", async () => {
+  await succeed("queue create charge --source /payments");
+  await succeed("queue create watch --source /payments");
+  await succeed("queue create archive --source /payments --trim on");
+  expect((await succeed("topic describe /payments")).output).toEndWith("\ntrimmed-by-queue=archive\ntrimmed-by-queue=charge\n");
+  await succeed("topic set /payments --retention 7d");
+  expect(JSON.parse((await succeed("topic describe /payments --json")).output).trimmedBy).toEqual(["archive"]);
+});

@@ -79,7 +79,7 @@ describeInBrowser("work queues", () => {
       await page.getByRole("button", { name: "Purge" }).click();
       await page.getByLabel("Type the name of the queue to confirm").fill(QUEUE);
       await page.getByRole("button", { name: "Purge permanently" }).click();
-      const note = `not yet read by the subscription ${HOSTILE}, a group, the group billing, 1 other reader`;
+      const note = `until they are read by the subscription ${HOSTILE}, a group, the group billing, 1 other reader`;
       await Promise.all([page.getByText("Discarded 30 jobs").waitFor(), page.getByText(note).waitFor()]);
       await queue.delete();
       await page.getByText("Queue not found").waitFor();

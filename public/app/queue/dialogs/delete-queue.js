@@ -66,7 +66,7 @@ function describeRemoved({ source, deadLetters }, { deletesSource, deletesDeadLe
 }
 
 function describeUnknown({ source, deadLetters }, failure) {
-  const rule = `If the queue has created ${source} and no other queue reads it, that is deleted too, and ${deadLetters} may be.`;
+  const rule = `If the queue has created ${source} and nothing else needs it, that is deleted too, and ${deadLetters} may be.`;
   return `${rule} Failed to check this: ${errorMessage(failure)}`;
 }
 

@@ -32,14 +32,14 @@ export function makeRemovalPanel(name, { refresh, navigate }) {
   return { node: element("section", { class: "panel" }, parts), show };
 }
 
-/** Returns the number of jobs, or of dead letters, that were discarded. Like `pico queue purge`, it names the readers that lose records. */
+/** Returns the number of jobs, or of dead letters, that were discarded. Like `pico queue purge`, it names the readers for which records stay. */
 export async function purgeAndNameReaders(name, { dead }) {
   const { purged, readers = [] } = await purgeQueue(name, dead);
   const names = readers
     .slice(0, NAMED_READERS_MAX)
     .map((reader) => (reader.name === null ? `a ${reader.kind}` : `the ${reader.kind} ${reader.name}`));
   if (readers.length > names.length) names.push(formatNumberOf(readers.length - names.length, "other reader"));
-  if (names.length > 0) showToast(`The purge discards records that were not yet read by ${names.join(", ")}`);
+  if (names.length > 0) showToast(`The records stay until they are read by ${names.join(", ")}`);
   return purged;
 }
 

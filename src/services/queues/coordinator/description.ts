@@ -5,7 +5,7 @@ import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
 import { QUEUE_LISTED_KEYS_MAX } from "../../../wire/queue-settings.ts";
 import type { Core } from "../core/delivery/wiring.ts";
-import { hasCreatedSource } from "../dead-letters/owned-streams.ts";
+import { hasCreatedSource, isTrimStated, trimsSource } from "../core/trim-rule.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
 import type { QueueDescription, QueueInfo, QueueMemory } from "../definitions/queue-service.ts";
 import { listPauses } from "../keys/pauses.ts";
@@ -23,8 +23,18 @@ type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId" | "l
 type Features = { readonly core: Core; readonly deadLetters: DeadLetters; readonly trimming: Trimming };
 
 export function infoOf(context: Core["context"]): QueueInfo {
-  const { settings, createdAtMs, updatedAtMs } = context.state.config;
-  return { queueId: context.queueId, settings, hasCreatedSource: hasCreatedSource(context), createdAtMs, updatedAtMs };
+  const { config } = context.state;
+  const { settings, createdAtMs, updatedAtMs } = config;
+  const isTrimSuspended = settings.trim && !trimsSource(context);
+  return {
+    queueId: context.queueId,
+    settings: isTrimSuspended ? { ...settings, trim: false } : settings,
+    hasCreatedSource: hasCreatedSource(context),
+    isTrimStated: isTrimStated(config),
+    isTrimSuspended,
+    createdAtMs,
+    updatedAtMs,
+  };
 }
 
 export async function describeQueue(queue: Features, tasks: TaskList, metadata: Metadata): Promise<QueueDescription> {

@@ -15,6 +15,7 @@ import type { OtherQueues, QueueContext, StreamOffsets } from "../core/context.t
 import { type EndingJob, jobAtPosition } from "../core/endings/ending-job.ts";
 import { endJobs } from "../core/endings/endings.ts";
 import type { Intake } from "../core/intake/intake.ts";
+import { trimsSource } from "../core/trim-rule.ts";
 import { deadLetterSenders, queuesOf } from "../definitions/directory.ts";
 import { queueStreamName } from "../definitions/queue-service.ts";
 import { OVERRIDES_MAX } from "../state/entries/offset-overrides.ts";
@@ -35,14 +36,17 @@ export interface DeadLetterQueue {
  * Returns this queue's dead-letter queue, or null if it has none. That is the queue that an SQS redrive policy names, or else a queue that
  * reads the dead letters and trims them.
  */
-export async function findDeadLetterQueue({ state, view }: QueueContext, queues: OtherQueues): Promise<DeadLetterQueue | null> {
-  const { source, deadLetters, labels, trim } = state.config.settings;
+export async function findDeadLetterQueue(context: QueueContext, queues: OtherQueues): Promise<DeadLetterQueue | null> {
+  const { state, view } = context;
+  const { source, deadLetters, labels } = state.config.settings;
   const readers = queuesOf(view, deadLetters);
   const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
   if (named !== undefined) return { id: named.streamId, allowsMoves: true };
-  const allowsMoves = trim && queuesOf(view, source).length <= 1;
+  const allowsMoves = trimsSource(context) && queuesOf(view, source).length <= 1;
   for (const { streamId } of readers) {
-    if ((await queues.info(streamId, []))?.result.settings.trim === true) return { id: streamId, allowsMoves };
+    const info = (await queues.info(streamId, []))?.result;
+    // A retention on the dead letters must not take the role away, or those that the reader has finished would be redriven.
+    if (info?.settings.trim === true || info?.isTrimSuspended === true) return { id: streamId, allowsMoves };
   }
   return null;
 }

@@ -2,19 +2,18 @@
  * Tells which streams belong to a queue, and so are deleted with it. The name is not enough to tell: someone else may have created a
  * stream of that name, and another queue may send its dead letters to it.
  */
-import { defaultDeadLetters } from "../../../wire/queue-settings.ts";
+import { unavailable } from "../../../lib/errors.ts";
+import { defaultDeadLetters, defaultSource } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { OtherQueues, QueueContext } from "../core/context.ts";
+import { isReadByOthers, type Readers } from "../core/other-readers.ts";
+import { hasCreatedSource, trimsDeadLetters, trimsSource } from "../core/trim-rule.ts";
 import { queuesOf } from "../definitions/directory.ts";
 import { findNeededDeadLetters } from "./dead-letter-queue.ts";
 
-/**
- * Whether the queue created its source. The stream's id is compared too, because someone may have deleted that stream and created another
- * of the same name. A queue that has stored no id, or whose source is gone, relies on its flag alone.
- */
-export function hasCreatedSource({ state: { config }, view }: QueueContext): boolean {
-  const [first] = streamsOf(view, config.settings.source);
-  return config.hasCreatedSource && (first === undefined || first.streamId === (config.sourceId ?? first.streamId));
+interface OwnedStreamsDeps {
+  readonly queues: OtherQueues;
+  readonly readers: Readers;
 }
 
 /** Whether the stream of dead letters has the default name, and has never had a record that this queue did not append. */
@@ -27,14 +26,25 @@ export async function ownsDeadLetters(context: QueueContext): Promise<boolean> {
   return tails.values().reduce((sum, tail) => sum + tail, 0) <= context.ledger.appendedTo(first.streamId);
 }
 
-/** Returns the streams that are deleted with the queue, with the source last. */
-export async function ownedStreams(context: QueueContext, queues: OtherQueues): Promise<string[]> {
-  const { view, state } = context;
-  const { source, deadLetters, trim } = state.config.settings;
-  if (!trim || !hasCreatedSource(context) || queuesOf(view, source).length > 1) return [];
+/**
+ * Returns the streams that are deleted with the queue, with the source last. A source that the queue has named stays if others read it.
+ *
+ * One that has the queue's own name stays only for another queue. If it stayed for a group, the next queue of that name would run its
+ * jobs again. The caller must refuse the delete instead, while a reader is behind.
+ */
+export async function ownedStreams(context: QueueContext, { queues, readers }: OwnedStreamsDeps): Promise<string[]> {
+  const { view, state, queue } = context;
+  const { source, deadLetters } = state.config.settings;
+  if (!trimsSource(context) || !hasCreatedSource(context) || queuesOf(view, source).length > 1) return [];
   // This queue may be a dead-letter queue, whose source holds another queue's dead letters. The source must stay while that queue needs
   // them, as it does to deliver redriven jobs.
   if ((await findNeededDeadLetters(context, queues, source)).length > 0) return [];
-  const canDeleteDeadLetters = queuesOf(view, deadLetters).length === 0 && (await ownsDeadLetters(context));
-  return (canDeleteDeadLetters ? [deadLetters, source] : [source]).filter((name) => streamsOf(view, name).length > 0);
+  const isShared = async (name: string): Promise<boolean> => {
+    const isRead = await isReadByOthers(context, readers, name);
+    if (isRead !== "unknown") return isRead;
+    throw unavailable(`cannot ask all groups and subscriptions whether they read ${name}; try again, or pass keepSource (--keep-source)`);
+  };
+  if ((await isShared(source)) && source !== defaultSource(queue)) return [];
+  const deletesDeadLetters = trimsDeadLetters(context) && (await ownsDeadLetters(context)) && !(await isShared(deadLetters));
+  return (deletesDeadLetters ? [deadLetters, source] : [source]).filter((name) => streamsOf(view, name).length > 0);
 }

@@ -15,13 +15,13 @@ import type { ReaderProgress } from "../../readers/reader.ts";
 import { queuesOf } from "../definitions/directory.ts";
 import { activeLagsOf, type ReaderLag } from "./reader-lag-format.ts";
 
-/** A reader's position in one partition. A reader can keep only the records from `removedAnywayBelow` to `removableBelow`. */
+/** A reader's position in one partition. A reader can keep only the records from `startOffset` to `removableBelow`. */
 export interface ReaderPosition {
   readonly reader: ReaderProgress;
   readonly streamId: number;
   readonly position: number;
-  /** The records below this offset are trimmed or purged, so no reader can keep them. */
-  readonly removedAnywayBelow: number;
+  /** The stream's trim point. */
+  readonly startOffset: number;
   /** No queue needs the records below this offset. */
   readonly removableBelow: number;
 }
@@ -38,13 +38,13 @@ export interface LagTime {
  * timed out. `last` is its lag at the previous trim.
  */
 export function nextLag(readerPosition: ReaderPosition, last: ReaderLag | undefined, { nowMs, expiredUpToMs }: LagTime): ReaderLag | null {
-  const { reader, streamId, position, removedAnywayBelow, removableBelow } = readerPosition;
+  const { reader, streamId, position, startOffset, removableBelow } = readerPosition;
   const { readerId, isUnreachable, stream, activeAtMs } = reader;
   // If the reader has moved, its last lag no longer counts, and the 7 days begin again.
   const previous = last?.position === position ? last : undefined;
   const skippedTo = previous?.skippedTo ?? 0;
   // The highest of these three offsets is the first record that the reader can still claim. Could the queue otherwise remove it?
-  const isBehind = Math.max(removedAnywayBelow, position, skippedTo) < removableBelow;
+  const isBehind = Math.max(startOffset, position, skippedTo) < removableBelow;
   const newLag: ReaderLag = { readerId, isUnreachable, stream, streamId, position, sinceMs: nowMs, skippedTo, isTimedOut: false };
   if (previous?.isTimedOut === true) {
     // Check for activity rather than progress, because a reader cannot make progress while its records are trimmed before it reads

@@ -23,11 +23,9 @@ import { recordsMaxBelow } from "../../../metadata/state/thinned-base.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
-import type { ReaderProgress } from "../../readers/reader.ts";
 import type { Needs, OtherQueues, QueueContext, StreamProgress } from "../core/context.ts";
 import { findNeededDeadLetters } from "../dead-letters/dead-letter-queue.ts";
 import { canThin, queuesOf } from "../definitions/directory.ts";
-import { purgePointsOf } from "./purge-points.ts";
 import { type ReaderLag, readerKeyOf } from "./reader-lag-format.ts";
 import { type LagTime, nextLag } from "./reader-lag-rules.ts";
 
@@ -57,8 +55,6 @@ export interface TrimPoints {
   readonly thinning: ReadonlyMap<number, ThinningPoint>;
   /** The lags of the readers that are behind or have timed out. A lag says where a reader stands in one stream, and since when. */
   readonly lags: readonly ReaderLag[];
-  /** The readers that lose unread records in this trim because of a purge. */
-  readonly purgedReaders: readonly ReaderProgress[];
   /** The readers that could not be asked. They might need any record, so together they count as one more reader, at position 0. */
   readonly unreachableIds: ReadonlySet<number>;
 }
@@ -94,11 +90,9 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
   // - One that begins later leaves out the dead letters that the queues above had settled, so it needs no record that they do not need.
   const neededLetters = await findNeededDeadLetters(context, queues, name);
 
-  // Step 2: work out three offsets for each stream, without regard to readers.
+  // Step 2: work out two offsets for each stream, without regard to readers.
   // - `firstNeeded`: the first record that some queue needs. No trim goes beyond it.
   // - `removableBelow`: how far records could be removed. That is `firstNeeded`, or further if the stream is to be thinned.
-  // - `removedAnywayBelow`: the records below it are already trimmed, or were discarded by a purge, which does not wait for readers.
-  const purgePoints = purgePointsOf(state);
   const ranges = streamsOf(view, name).map((entry) => {
     const { streamId, startOffset } = entry;
     // A queue that has not begun to read this stream needs all of it.
@@ -107,9 +101,8 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
     const firstNeeded = Math.min(...ofQueues, ...ofSenders);
     const progressOfQueues = queueNeeds.map((needs) => needs.get(streamId)?.progress ?? NO_PROGRESS);
     const thinningPoint = name === state.config.settings.source ? thinningPointOf(view, entry, progressOfQueues) : null;
-    const removedAnywayBelow = Math.min(firstNeeded, Math.max(startOffset, purgePoints.get(streamId) ?? 0));
     const removableBelow = Math.max(firstNeeded, thinningPoint?.end ?? 0);
-    return { streamId, startOffset, firstNeeded, thinningPoint, removedAnywayBelow, removableBelow };
+    return { streamId, startOffset, firstNeeded, thinningPoint, removableBelow };
   });
 
   // Step 3: let the readers hold records back. For each stream, `allowedEnds` has the offset below which records may be removed. It starts
@@ -119,20 +112,17 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
   // A reader cannot be asked while its node fails over, so it is missing from `readers`. Its own lags are carried over, so that the queue's
   // wait for it does not start again. The lag that such readers share (`isUnreachable`) is not, because the loop renews it.
   const lags = previous.filter(({ readerId, isUnreachable }) => !isUnreachable && unreachableIds.has(readerId));
-  const purgedReaders = new Set<ReaderProgress>();
   for (const reader of readers) {
     const positions = new Map(reader.positions);
-    for (const { streamId, startOffset, removedAnywayBelow, removableBelow } of ranges) {
+    for (const { streamId, startOffset, removableBelow } of ranges) {
       const position = positions.get(streamId) ?? 0;
-      // A purge is about to remove records that are still stored, and that the reader has not read.
-      if (Math.max(position, startOffset) < removedAnywayBelow) purgedReaders.add(reader);
       const previousLag = previousLags.get(`${readerKeyOf(reader)} ${streamId}`);
-      const lag = nextLag({ reader, streamId, position, removedAnywayBelow, removableBelow }, previousLag, time);
+      const lag = nextLag({ reader, streamId, position, startOffset, removableBelow }, previousLag, time);
       if (lag === null) continue;
       lags.push(lag);
-      // A reader that has timed out holds nothing back. Any other needs the records from its position on, except those that are removed
-      // anyway, and those that it has lost at an earlier timeout (`skippedTo`).
-      const neededFrom = lag.isTimedOut ? removableBelow : Math.max(removedAnywayBelow, position, lag.skippedTo);
+      // A reader that has timed out holds nothing back. Any other needs the records from its position on, except those that are trimmed
+      // already, and those that it has lost at an earlier timeout (`skippedTo`).
+      const neededFrom = lag.isTimedOut ? removableBelow : Math.max(startOffset, position, lag.skippedTo);
       allowedEnds.set(streamId, Math.min(neededFrom, allowedEnds.get(streamId) ?? removableBelow));
     }
   }
@@ -145,7 +135,7 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
     offsets.set(streamId, Math.min(firstNeeded, end));
     if (thinningPoint !== null) thinning.set(streamId, { ...thinningPoint, end: end > firstNeeded ? end : 0 });
   }
-  return { offsets, thinning, lags, purgedReaders: [...purgedReaders], unreachableIds };
+  return { offsets, thinning, lags, unreachableIds };
 }
 
 /**

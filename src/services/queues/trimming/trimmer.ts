@@ -18,9 +18,11 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { Needs, QueueContext, StreamOffsets } from "../core/context.ts";
+import { trimsDeadLetters, trimsSource } from "../core/trim-rule.ts";
 import { ownsDeadLetters } from "../dead-letters/owned-streams.ts";
 import { awaitsErasure } from "../definitions/erased-letters.ts";
 import { queueStreamName } from "../definitions/queue-service.ts";
+import type { Cursor } from "../state/format/cursors.ts";
 import { GracePeriod } from "./grace-period.ts";
 import { changeOfLags, lagsOf, type ReaderLag } from "./reader-lag-format.ts";
 import { isOverdue, isVoid } from "./reader-lag-rules.ts";
@@ -37,10 +39,15 @@ const TIMED_OUT = "a queue stopped keeping records for a reader that has made no
 
 export type TrimmerDeps = TrimPointDeps & ThinningDeps;
 
-/** Whether the queue trims, and some records below its cursors are still stored. It is cheap, and does not check that they are settled. */
-export function mayNeedTrim({ state, view }: QueueContext): boolean {
+/** Whether a stream that the queue trims still has records below its cursor. It is cheap, and does not check that they are settled. */
+export function mayNeedTrim(context: QueueContext): boolean {
+  const { state, view } = context;
   if (!state.config.settings.trim) return false;
-  return state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
+  const hasPassedRecords = (wanted: Cursor["kind"]): boolean =>
+    state.cursors
+      .entries()
+      .some(([streamId, { kind, position }]) => kind === wanted && position > (view.streamById(streamId)?.startOffset ?? 0));
+  return (hasPassedRecords("source") && trimsSource(context)) || (hasPassedRecords("letters") && trimsDeadLetters(context));
 }
 
 /** What a trimmer has learned and not stored. It is remembered while the queue is unloaded. */
@@ -56,8 +63,6 @@ export class Trimmer {
   #lags: readonly ReaderLag[];
   /** The lagging readers whose positions the last trim could not fetch. */
   #unreachableIds: ReadonlySet<number> = new Set();
-  /** The active lags when a delete of the queue was announced. They are logged if the delete removes their streams. */
-  #lagsBeforeDelete: readonly ReaderLag[] = [];
   #hasUnstoredOrOverdueLag = false;
   #isTrimming = false;
   #gracePeriod: GracePeriod;
@@ -67,12 +72,11 @@ export class Trimmer {
     private readonly context: QueueContext,
     private readonly deps: TrimmerDeps,
   ) {
-    const { clock, view, queueId, ended } = context;
+    const { clock, view, queueId } = context;
     // Start from the stored lags, except those from before a restore or a loss of data.
     this.#lags = lagsOf(view.streamById(queueId)).filter((lag) => !isVoid(view, lag));
     this.#gracePeriod = new GracePeriod(clock);
     this.thinning = new ThinningRequests(context, deps);
-    ended.addEventListener("abort", () => this.#logUnreadAtDelete());
   }
 
   /** The lags of the readers that the queue is waiting for. */
@@ -148,8 +152,9 @@ export class Trimmer {
     let newLags: ReaderLag[] = [];
     for (const name of [source, deadLetters]) {
       const previous = this.#lags.filter(({ stream, streamId }) => stream === name && liveEntry(view, streamId) !== null);
-      // The queue trims its source, but a stream of dead letters only if it owns that stream.
-      const canTrim = hasSettledRecords(context, name, ownNeeds) && (name === source || (await ownsDeadLetters(context)));
+      const isTrimmed = (): boolean => (name === source ? trimsSource(context) : trimsDeadLetters(context));
+      // The queue trims a stream of dead letters only if it owns that stream.
+      const canTrim = isTrimmed() && hasSettledRecords(context, name, ownNeeds) && (name === source || (await ownsDeadLetters(context)));
       // An erasure needs the settled records too, to tell which job a later dead letter was made of.
       if (canTrim && awaitsErasure(view, name)) {
         newLags = newLags.concat(previous);
@@ -163,7 +168,9 @@ export class Trimmer {
         continue;
       }
       const points = await findTrimPoints(context, deps, { name, ownNeeds, previous, time });
-      const { offsets, thinning, lags, purgedReaders, unreachableIds } = points;
+      // Only now is the view current, and so has any retention that was set before these jobs ended.
+      if (!isTrimmed()) continue;
+      const { offsets, thinning, lags, unreachableIds } = points;
       // An unreachable reader matters here only if it has a lag, old or new, so keep only those ids. After a node's start thousands of
       // readers may be unreachable, and each unloaded queue would otherwise keep a copy of that list.
       const laggingIds = new Set([...this.#lags, ...newLags, ...lags].map(({ readerId }) => readerId));
@@ -178,8 +185,7 @@ export class Trimmer {
       if (name === source) this.thinning.update(thinning);
       // A timeout sets `sinceMs` to the time of its trim, so these readers have timed out in this one.
       const justTimedOut = lags.filter(({ isTimedOut, sinceMs }) => isTimedOut && sinceMs === nowMs);
-      this.#warn(TIMED_OUT, justTimedOut);
-      this.#warn("a purge of a queue discarded records that a reader had not read", purgedReaders);
+      this.#logTimeouts(justTimedOut);
       newLags = newLags.concat(lags);
     }
     this.#lags = newLags;
@@ -197,15 +203,7 @@ export class Trimmer {
     const ownNeeds = await this.neededOffsets();
     const time = { nowMs: Math.floor(deps.metadata.databaseNowMs()), expiredUpToMs: Number.NEGATIVE_INFINITY };
     const { thinning } = await findTrimPoints(context, deps, { name, ownNeeds, previous: this.#lags, time });
-    return Array.from(thinning, ([streamId, { end }]) => [streamId, end]);
-  }
-
-  /**
-   * Call it before the queue is deleted. A delete removes the queue's streams without waiting for readers, so this notes the readers that
-   * are behind, to log a warning about them afterwards.
-   */
-  expectDelete(): void {
-    this.#lagsBeforeDelete = this.activeLags;
+    return trimsSource(context) ? Array.from(thinning, ([streamId, { end }]) => [streamId, end]) : [];
   }
 
   /**
@@ -235,19 +233,14 @@ export class Trimmer {
     await awaitOutcome(clock, proposal, queueStreamName(queue));
   }
 
-  #logUnreadAtDelete(): void {
-    const deleted = this.#lagsBeforeDelete.filter(({ streamId }) => liveEntry(this.context.view, streamId) === null);
-    this.#warn("a queue was deleted with records that a reader had not read; keepSource would have kept them", deleted);
-  }
-
-  /** Logs the message once for each reader and stream or topic, however many of its partitions have a lag. */
-  #warn(message: string, lags: readonly Pick<ReaderLag, "readerId" | "stream" | "isUnreachable">[]): void {
+  /** Logs once for each reader and stream or topic, however many of its partitions have a lag. */
+  #logTimeouts(lags: readonly ReaderLag[]): void {
     const { log, readers } = this.deps;
     const byReader = new Map(lags.map((lag) => [`${lag.readerId} ${lag.stream}`, lag]));
     for (const { readerId, stream, isUnreachable } of byReader.values()) {
       const reader = readers.nameOf(readerId);
       if (reader === null) continue;
-      log.warn(message, { queue: this.context.queue, stream, [reader.kind]: reader.name, ...(isUnreachable && { isUnreachable }) });
+      log.warn(TIMED_OUT, { queue: this.context.queue, stream, [reader.kind]: reader.name, ...(isUnreachable && { isUnreachable }) });
     }
   }
 }

@@ -27,7 +27,6 @@ export const trimSource: QueueTask<Trimming, TrimProgress> = {
   },
   isRunning: ({ trimmer }) => trimmer.isTrimming,
   keepUp: ({ trimmer }) => trimmer.start(),
-  expectDelete: ({ trimmer }) => trimmer.expectDelete(),
   needsUpkeepWhileUnloaded: ({ context, trimmer }, hasChanged) => trimmer.mustStayLoaded || (hasChanged && mayNeedTrim(context)),
   save: ({ trimmer }) => trimmer.progress,
   resume: ({ trimmer }, progress) => trimmer.resume(progress),

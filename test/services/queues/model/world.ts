@@ -133,7 +133,6 @@ export class World {
       headers: byName,
       content: contentOf(read),
       isRemoved: false,
-      purgedBy: [],
     };
     stream.records.push(record);
     const index = this.expected.findIndex((expected) => expected.stream === stream.name && expected.body === body);

@@ -190,17 +190,6 @@ test("a group whose state is corrupt is named, and holds the trim back for only 
   expect(trimPoints(queue)).toEqual([2]);
 });
 
-test("a delete does not wait, and logs the group", async () => {
-  await using cluster = new PayloadCluster();
-  const warnings = watchWarnings(cluster, "was deleted");
-  const queue = await QueueRequests.create(cluster);
-  await commit(queue.node.core, 0);
-  await finish(queue, 1);
-  await queue.fetch("DELETE", "");
-  expect(trimPoints(queue)).toEqual([]);
-  expect(warnings).toEqual([{ queue: "jobs", stream: "/jobs", group: "audit" }]);
-});
-
 test("a node keeps the offsets of an idle group only once a queue has needed them", async () => {
   await using cluster = new PayloadCluster();
   const first = await QueueRequests.create(cluster);
@@ -294,17 +283,4 @@ describe("in a cluster", () => {
     expect(queues.flatMap((queue) => trimPoints(queue))).toEqual(queues.map(() => 1));
     expect(messages.mock.calls.length).toBeLessThanOrEqual(2);
   });
-});
-
-test.each(["finished", "ready"])("a purge logs once each reader that loses %s jobs", async (state) => {
-  await using cluster = new PayloadCluster();
-  const warnings = watchWarnings(cluster, "a purge");
-  const queue = await QueueRequests.create(cluster);
-  await commit(queue.node.core, 0);
-  await (state === "finished" ? finish(queue, 1) : queue.send("job"));
-  await commit(queue.node.core, 1, "/jobs", "caught up");
-  await queue.call("POST", "/purge", {});
-  await cluster.clock.advance(TRIM_MS);
-  await finish(queue, 1);
-  expect(warnings).toMatchObject([{ stream: "/jobs", group: "audit" }]);
 });

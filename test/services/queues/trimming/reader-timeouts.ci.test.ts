@@ -1,6 +1,5 @@
 /** For how long a queue waits for a group or subscription, and what the wait costs. */
 import { describe, expect, spyOn, test } from "bun:test";
-import { StateLog } from "../../../../src/services/coordination/state-log.ts";
 import { Coordinator } from "../../../../src/services/queues/coordinator/coordinator.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { entryOf } from "../../ownership/node-group.ts";
@@ -14,7 +13,6 @@ import {
   JOINS,
   passLastHour,
   STORE_MS,
-  TRIM_MS,
   trimPoints,
   visit,
   WAKE_MS,
@@ -200,19 +198,6 @@ test.each(["not JSON", '{"version":2}'])("a stored lag that is %s is ignored, an
   queue = await queue.restart();
   await finish(queue, 1);
   expect(await queue.describe()).toMatchObject({ slowestReader: { name: "audit", messages: 5 } });
-});
-
-test("a purge stores how far it reached, and the queue trims that far although a group is behind", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await QueueRequests.create(cluster);
-  await commit(queue.node.core, 0);
-  await finish(queue, 2);
-  using writes = spyOn(StateLog.prototype, "write");
-  await queue.call("POST", "/purge", {});
-  const records = writes.mock.calls.map(([record]) => record).filter(({ config }) => config?.purgePoints !== undefined);
-  expect(records).toHaveLength(1);
-  await cluster.clock.advance(TRIM_MS);
-  expect(trimPoints(queue)).toEqual([2]);
 });
 
 describe("a group that has left the source without a commit, and has a member on another stream,", () => {

@@ -38,7 +38,7 @@ export class GroupModel {
   mustKeep(record) {
     const { nowMs } = this.world;
     const hasMember = this.member !== null && nowMs - this.member.joinedAtMs < SESSION_MS;
-    if (this.hasRead(record) || record.purgedBy.length > 0 || (!hasMember && this.commits.size === 0)) return false;
+    if (this.hasRead(record) || (!hasMember && this.commits.size === 0)) return false;
     const firstUnread = record.stream.records.find((other) => other.segment === record.segment && !this.hasRead(other));
     const progressAtMs = this.commits.get(record.segment)?.atMs ?? this.createdAtMs;
     const waitedUntilMs = nowMs - this.#jump.toMs < HOUR_MS ? this.#jump.fromMs : nowMs;
@@ -61,7 +61,7 @@ export class GroupModel {
 
   /** Whether a queue may keep this record of its source for the group, after the record's job has ended. */
   mayKeep(record) {
-    if (this.hasRead(record) || record.purgedBy.includes(this.world.queues.get("jobs"))) return false;
+    if (this.hasRead(record)) return false;
     return this.world.nowMs - Math.max(this.usedAtMs, this.#neededAtMs.get(record) ?? record.timestamp) < PATIENCE_MS + HOUR_MS;
   }
 }
