@@ -11,7 +11,7 @@ import type { Grant } from "../../services/auth/grant.ts";
 import { stampSubject } from "../../services/auth/subject.ts";
 import type { Sent } from "../../services/cluster/cluster-streams.ts";
 import type { RequestHolds } from "../../services/ownership/request-holds.ts";
-import { sourceNotCovered } from "../../services/queues/definitions/queue-access.ts";
+import { QueueAccess, type QueueAction, sourceNotCovered } from "../../services/queues/definitions/queue-access.ts";
 import type { QueueInfo, QueueService } from "../../services/queues/definitions/queue-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
 import { defaultSource, isFifoQueue } from "../../wire/queue-settings.ts";
@@ -136,6 +136,11 @@ export class Call {
     const { grant } = this;
     if (grant?.covers(info?.settings.source ?? defaultSource(storedName)) === false) throw sourceNotCovered(grant, storedName);
     return info === null ? null : { ...info, name, storedName, isFifo: isFifoQueue(name, info.settings) };
+  }
+
+  /** For an action that does not go through `queues`, which would check the token itself. */
+  authorize({ storedName, settings }: Queue, action: QueueAction): void {
+    new QueueAccess(this.grant).checkQueue(storedName, settings.source, action);
   }
 
   /** Resolves with the offset of the first record. */

@@ -51,7 +51,7 @@ export const GROUP_FLAG: FlagDefinition = {
   ...defineCallFlag(
     "--group",
     "GROUP",
-    "a consumer group that it may join, reset or delete; a trailing * stands for any text; may be repeated",
+    "a consumer group that it may join, reset or delete, or a queue that it may use; a trailing * stands for any text; may be repeated",
     "any",
   ),
   isRepeatable: true,

@@ -42,7 +42,10 @@ export interface LimitedIssuer {
 
 export interface Scope {
   readonly streams: readonly StreamMatcher[];
-  /** The consumer groups that it may join, reset or delete. Absent if that is any group on its streams. */
+  /**
+   * The consumer groups that it may join, reset or delete, and the queues that it may use besides those whose names it covers. Absent if
+   * those are all groups and queues on its streams.
+   */
   readonly consumerGroups?: readonly Matcher[];
   /** Matches the ids of other tokens. */
   readonly tokens: readonly TextMatcher[];

@@ -54,6 +54,8 @@ export class Grant {
   readonly #permissions: ReadonlySet<Permission>;
   /** The streams of each operation on streams. Null if all streams have the same operations, which is usual and needs no lookup. */
   readonly #streamsByPermission: ReadonlyMap<Permission, readonly TextMatcher[]> | null;
+  /** Null if the scope does not list its consumer groups. */
+  readonly #consumerGroups: readonly TextMatcher[] | null;
 
   constructor(
     private readonly source: GrantSource,
@@ -76,6 +78,7 @@ export class Grant {
     this.#streamsByPermission = hasOwnOperations(scope)
       ? new Map(STREAM_PERMISSIONS.map((permission) => [permission, toTextMatchers(matchersAllowing(scope, permission))]))
       : null;
+    this.#consumerGroups = scope.consumerGroups === undefined ? null : toTextMatchers(scope.consumerGroups);
   }
 
   /** False once the token is revoked or has expired. */
@@ -137,6 +140,11 @@ export class Grant {
   /** Whether it has any operation on the stream. That lets it know the name, and decides what a confined admin operation shows. */
   covers(name: string): boolean {
     return this.coversAllStreams || matches(this.covered, name);
+  }
+
+  /** Whether the scope lists its consumer groups, and this group or queue is not among them. */
+  excludesConsumer(name: string): boolean {
+    return this.#consumerGroups !== null && !matches(this.#consumerGroups, name);
   }
 
   /** Whether it may have records copied to any stream with their subjects. A stored token can sign any subject anyway. */

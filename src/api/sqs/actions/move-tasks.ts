@@ -92,7 +92,7 @@ export const startMessageMoveTask: Action = async (call) => {
 
 export const listMessageMoveTasks: Action = async (call) => {
   const source = await queueOfArn(call, "SourceArn");
-  call.grant?.require("view", source.settings.source);
+  call.authorize(source, "view");
   const tasks = tasksOf(call, source).slice(0, call.input.integer("MaxResults", 1, TASKS_KEPT) ?? 1);
   return {
     Results: tasks.map((task) => ({
@@ -126,8 +126,9 @@ async function storeLabels({ context, exchange }: Call, source: Queue, labels: R
   await context.queues.forClient(exchange.request.signal).update(source.storedName, { labels });
 }
 
-function requireMove({ grant }: Call, source: Queue | null): void {
-  grant?.requireAll(["read", "append"], source === null ? [] : [{ exact: source.settings.source }]);
+function requireMove(call: Call, source: Queue | null): void {
+  if (source === null) call.grant?.requireAll(["read", "append"]);
+  else call.authorize(source, "redrive");
 }
 
 async function queueOfArn(call: Call, parameter: string): Promise<Queue> {

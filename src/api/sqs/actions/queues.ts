@@ -114,7 +114,7 @@ export const getQueueUrl: Action = async (call) => {
 
 export const getQueueAttributes: Action = async (call) => {
   const queue = await call.queue();
-  call.grant?.require("view", queue.settings.source);
+  call.authorize(queue, "view");
   const names = call.input.texts("AttributeNames");
   const isWanted = (name: string): boolean => names.includes(name) || names.includes("All");
   const attributes = showQueueAttributes(call, queue)

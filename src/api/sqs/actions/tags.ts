@@ -10,7 +10,7 @@ const VALUE_LENGTH_MAX = 256;
 
 export const listQueueTags: Action = async (call) => {
   const queue = await call.queue();
-  call.grant?.require("view", queue.settings.source);
+  call.authorize(queue, "view");
   const tags = tagsOf(queue);
   return { Tags: tags.size === 0 ? undefined : Object.fromEntries(tags) };
 };

@@ -1,7 +1,9 @@
 /**
- * Checks that a token allows a request about a queue. There are three rules:
+ * Checks that a token allows a request about a queue. There are four rules:
  * - As with a consumer group, the token must allow the operations of the request on the source.
  * - A queue whose name begins with a slash belongs to that part of the namespace, where the token needs the same operations.
+ * - A queue is a consumer of its source, as a group is. So a scope that lists its consumer groups may use only the queues in that list, and
+ *   those whose own name it covers, such as `/emails` for the queue `emails`. It may still send to any queue, and follow what it has sent.
  * - A token that sets a queue up must also be allowed to do whatever the queue will do on its behalf, such as trim the source.
  */
 import { type Matcher, matchesAllStartingWith } from "../../../domain/auth/matcher.ts";
@@ -18,7 +20,7 @@ import {
   requireConsumeFor,
   requireViewOfConsumers,
 } from "../../auth/grant.ts";
-import { describeMatchers } from "../../auth/missing-rights.ts";
+import { describeMatchers, describeOperations } from "../../auth/missing-rights.ts";
 import { outputDirectory } from "./output-streams.ts";
 
 /**
@@ -75,6 +77,30 @@ function requireActionOn(grant: Grant, action: QueueAction, name: string, purpos
   if (!grant.allowsAll(permissions, name)) grant.requireAll(permissions, [{ exact: name }], purpose);
 }
 
+/** Whether the action is one of a sender. Any token that may append to a source makes jobs for all of its queues. */
+function isOpenToSenders(action: QueueAction): boolean {
+  return action === "send" || action === "inspect" || action === "view";
+}
+
+/** Whether the scope's `consumerGroups` leave the queue to the token, by the queue's name alone. */
+function isOwnQueue(grant: Grant, action: QueueAction, queue: string): boolean {
+  if (!grant.excludesConsumer(queue)) return true;
+  const ownName = defaultSource(queue);
+  return grant.allowsAll(permissionsFor(grant, action, ownName), ownName);
+}
+
+function isWithinGroups(grant: Grant, action: QueueAction, queue: string, source: string): boolean {
+  return isOwnQueue(grant, action, queue) || (isOpenToSenders(action) && grant.allows("append", source));
+}
+
+function notAmongGroups(grant: Grant, action: QueueAction, queue: string): PicoError {
+  const ownName = defaultSource(queue);
+  const rights = `${describeOperations(permissionsFor(grant, action, ownName))} on ${describeMatchers([{ exact: ownName }])}`;
+  return grant.refusal(
+    `may not use the queue ${JSON.stringify(queue)}, which is not among its consumerGroups; add it there, or grant ${rights}`,
+  );
+}
+
 /**
  * The refusal for a token that does not cover a queue's source. That token may not learn the source's name. So the refusal names the default
  * source, in the same words whether or not the queue has that one. It also names the queue, because a request may concern several.
@@ -110,6 +136,7 @@ export class QueueAccess {
     if (grant === null) return;
     requireAction(grant, action);
     if (queue.startsWith("/")) requireActionOn(grant, action, queue, "use a queue of this name");
+    if (!isOpenToSenders(action) && !isOwnQueue(grant, action, queue)) throw notAmongGroups(grant, action, queue);
   }
 
   /** Checks the action on the queue's source. `rights` is not checked, but a refusal also names what it needs. */
@@ -118,6 +145,13 @@ export class QueueAccess {
     if (grant === null) return;
     if (!grant.covers(source)) throw sourceNotCovered(grant, queue, rights);
     requireActionOn(grant, action, source, rights?.purpose);
+    if (!isWithinGroups(grant, action, queue, source)) throw notAmongGroups(grant, action, queue);
+  }
+
+  /** Makes both checks, for a caller that has found the queue without the token. */
+  checkQueue(queue: string, source: string, action: QueueAction): void {
+    this.checkName(queue, action);
+    this.checkSource(source, queue, action);
   }
 
   /**
@@ -138,20 +172,30 @@ export class QueueAccess {
 
   /** Whether the token may read the source, even if it may not look at the queue. */
   mayViewSource(queue: string, source: string): boolean {
-    return this.allows("view", source) && (!queue.startsWith("/") || this.allows("view", queue));
+    const { grant } = this;
+    if (grant === null) return true;
+    const mayViewName = !queue.startsWith("/") || grant.allows("view", queue);
+    return grant.allows("view", source) && mayViewName && isWithinGroups(grant, "view", queue, source);
   }
 
   #allowsAction(action: QueueAction, queue: string, source: string): boolean {
     const { grant } = this;
     if (grant === null) return true;
     const isAllowedOn = (name: string): boolean => grant.allowsAll(permissionsFor(grant, action, name), name);
-    return !grant.isUserWithoutRole && isAllowedOn(source) && (!queue.startsWith("/") || isAllowedOn(queue));
+    if (grant.isUserWithoutRole || !isWithinGroups(grant, action, queue, source)) return false;
+    return isAllowedOn(source) && (!queue.startsWith("/") || isAllowedOn(queue));
   }
 
   /** Whether the token has any operation on the queue. That decides what a confined admin operation shows. */
   covers(queue: string, source: string): boolean {
     const { grant } = this;
-    return grant === null || (grant.covers(source) && (!queue.startsWith("/") || grant.covers(queue)));
+    if (grant === null) return true;
+    if (!grant.covers(source) || (queue.startsWith("/") && !grant.covers(queue))) return false;
+    return !grant.excludesConsumer(queue) || grant.covers(defaultSource(queue)) || grant.allows("append", source);
+  }
+
+  coversStream(name: string): boolean {
+    return this.grant === null || this.grant.covers(name);
   }
 
   /**

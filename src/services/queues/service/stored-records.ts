@@ -13,7 +13,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
 import { recordedDeadLettersOf, sourceOfQueue } from "../definitions/directory.ts";
 import type { QueueAccess } from "../definitions/queue-access.ts";
-import { queueOfStream, queueStreamName, type StoredRecords, type StoredScope } from "../definitions/queue-service.ts";
+import { queueStreamName, type StoredRecords, type StoredScope } from "../definitions/queue-service.ts";
 
 /** After this time, the queues whose streams' owners have not responded count as unknown. */
 const TAILS_WAIT_MS = 3000;
@@ -48,7 +48,7 @@ function streamsWithJobs(view: View, access: QueueAccess, hidden: StreamEntry, s
   const names = new Set([defaultDeadLetters(source)]);
   const recorded = recordedDeadLettersOf(view, hidden);
   if (recorded !== null && !names.has(recorded)) {
-    if (!access.covers(queueOfStream(hidden.name), recorded)) return null;
+    if (!access.coversStream(recorded)) return null;
     names.add(recorded);
   }
   if (scope === "all") names.add(source);
