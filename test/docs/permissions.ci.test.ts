@@ -31,7 +31,7 @@ const NAMES_NO_RIGHT = [
   /Kafka's response has only the code/,
   /KafkaJS/,
   // The token may not learn the names of these streams.
-  /does not cover (the stream of this payload|all streams of this group)/,
+  /does not cover (the stream of this payload|(all streams|any stream) of this group)/,
   // This one names an id, and not a stream.
   /does not cover the token id/,
 ];

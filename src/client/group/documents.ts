@@ -134,6 +134,10 @@ export function readOffsets({ offsets }: JsonObject): Record<string, GroupOffset
   );
 }
 
+export function readDeletedCount(document: JsonObject): number {
+  return readInteger(document, "deleted");
+}
+
 export function readGroupList(document: JsonObject): { readonly names: readonly string[]; readonly next: string | null } {
   return { names: readTexts(document, "items"), next: readOptionalText(document, "next") };
 }

@@ -1,4 +1,4 @@
-/** The requests under `/_groups`. Each method of `GroupRoutes` makes one attempt, and is safe to retry. */
+/** The requests about groups. Each method of `GroupRoutes` makes one attempt, and is safe to retry. */
 
 import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
@@ -15,6 +15,7 @@ import {
   type MemberClaim,
   readAssignment,
   readClaim,
+  readDeletedCount,
   readDescription,
   readDocument,
   readGroupList,
@@ -59,6 +60,7 @@ export interface GroupListOptions extends CallOptions, ListPrefixOptions {
 export class GroupRoutes {
   readonly #transport: Transport;
   readonly #path: string;
+  readonly #systemPath: string;
 
   /** Throws `bad_request` if the name is invalid. */
   constructor(transport: Transport, group: string) {
@@ -69,6 +71,7 @@ export class GroupRoutes {
     }
     this.#transport = transport;
     this.#path = `/_groups/${encodeURIComponent(group)}`;
+    this.#systemPath = `/_sys/groups/${encodeURIComponent(group)}`;
   }
 
   async join(request: JoinRequest, signal: Signal): Promise<{ readonly claim: MemberClaim; readonly assignment: Assignment }> {
@@ -130,6 +133,13 @@ export class GroupRoutes {
 
   async delete(signal: Signal): Promise<void> {
     await this.#send("DELETE", "", signal);
+  }
+
+  /** Returns the number of offsets that it has deleted. */
+  async deleteOffsets(name: string, signal: Signal): Promise<number> {
+    const path = `${this.#systemPath}/offsets${queryOf({ stream: name })}`;
+    const { body } = await this.#transport.attempt({ method: "DELETE", path, isRepeatable: true, isUrgent: true, signal });
+    return readOutcome(() => readDeletedCount(readDocument(body)));
   }
 
   async #send(

@@ -147,6 +147,19 @@ export class Grant {
     return this.#consumerGroups !== null && !matches(this.#consumerGroups, name);
   }
 
+  /**
+   * Whether the scope names this very group, and its issuer may use the groups of all streams. Any other issuer, such as a tenant, could
+   * name a group that is not its own.
+   */
+  wasGivenGroup(group: string): boolean {
+    const { token, scope, source } = this;
+    if (this.kind !== "stored" || token === null) return false;
+    if (scope.consumerGroups?.some((each) => "exact" in each && each.exact === group) !== true) return false;
+    if (token.issuedBy === "") return true;
+    const issuer = source.token(token.issuedBy);
+    return issuer !== null && matchesAllStartingWith(toTextMatchers(matchersAllowing(issuer.scope, "read")), "/");
+  }
+
   /** Whether it may have records copied to any stream with their subjects. A stored token can sign any subject anyway. */
   get mayCopySubjects(): boolean {
     return this.kind === "stored" || this.kind === "database";

@@ -1,9 +1,14 @@
 /**
- * Applies a token to a request about a group. The token must allow the request's operation on every stream that the request names, and on
- * every stream that the group already has. A group whose name begins with a slash also belongs to that part of the namespace, as a stream
- * does. If the scope has `consumerGroups`, the token may change only those groups.
+ * Applies a token to a request about a group. The rules are:
+ * - The token must allow the request's operation on every stream that the request names.
+ * - A group whose name begins with a slash also belongs to that part of the namespace, as a stream does.
+ * - If the scope has `consumerGroups`, the token may change only those groups.
+ * - Other names are shared, so only a group's streams tell whose it is, unless the token has been given the group by name. The token must
+ *   allow the operation on one of them. To join or change the group, it must also allow it on all that the members subscribe to, which
+ *   keeps a tenant out of a running group that reads the streams of all tenants.
+ * - A member needs only its own streams, whatever the group reads besides.
+ * - The token sees nothing of a group's other streams, and cannot delete the group while it has any.
  */
-import { matches, toTextMatchers } from "../../domain/auth/matcher.ts";
 import type { Permission } from "../../domain/auth/scope.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { isText } from "../../wire/json-object.ts";
@@ -43,8 +48,7 @@ export class GroupAccess {
     if (grant === null) return given;
     const name = grant.resolve(given);
     if (name.startsWith("/")) grant.requireAll(this.#permissions, [{ exact: name }], "use a group of this name");
-    const { consumerGroups } = grant.scope;
-    if (this.action === "view" || consumerGroups === undefined || matches(toTextMatchers(consumerGroups), name)) return name;
+    if (this.action === "view" || !grant.excludesConsumer(name)) return name;
     throw grant.refusal(
       `may not join, reset or delete the group ${JSON.stringify(name)}; use one of its consumerGroups, or grant this one`,
     );
@@ -55,11 +59,31 @@ export class GroupAccess {
     const { grant } = this;
     const permissions = this.#permissions;
     if (grant === null || permissions.every((each) => grant.allowsUnder(each, "/"))) return groups;
-    return groups.guardedBy((streams) => {
-      if (streams.every((name) => grant.allowsAll(permissions, name))) return;
-      const remedy = `grant ${describeOperations(permissions)} on each stream that the group has, or use another group`;
-      throw grant.refusal(`does not cover all streams of this group; ${remedy}`);
+    const isAllowed = (name: string): boolean => grant.allowsAll(permissions, name);
+    const operations = describeOperations(permissions);
+    return groups.guardedBy({
+      checkUse: (group, streams, subscribed) => {
+        const isStranger = streams.length > 0 && !streams.some(isAllowed);
+        const wouldDisturb = this.action === "consume" && !subscribed.values().every(isAllowed);
+        if (!(isStranger || wouldDisturb) || group.startsWith("/") || grant.wasGivenGroup(group)) return;
+        const problem = isStranger ? "any stream of this group" : "all streams that the members of this group read";
+        const remedy = `grant ${operations} on them, name the group in its consumerGroups, or use another group`;
+        throw grant.refusal(`does not cover ${problem}; ${remedy}`);
+      },
+      checkMember: (subscription) => this.requireMember(subscription),
+      checkDelete(streams) {
+        if (streams.every(isAllowed)) return;
+        throw grant.refusal(`does not cover all streams of this group; grant ${operations} on each, or delete only the offsets of its own`);
+      },
+      shows: isAllowed,
     });
+  }
+
+  /** Throws unless the token may act as, or look at, a member that subscribes to these streams. */
+  requireMember(subscription: readonly string[]): void {
+    const { grant } = this;
+    if (grant === null || subscription.every((name) => this.allowsStream(name))) return;
+    throw grant.refusal(`does not cover all streams of a member of this group; grant ${describeOperations(this.#permissions)} on each`);
   }
 
   /** Returns the absolute name of a stream or topic in the request. */

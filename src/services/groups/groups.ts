@@ -5,11 +5,11 @@ import type { Random } from "../../lib/random.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
-import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
+import { findUnit, streamsOf, unitName, unitsOf } from "../cluster/units.ts";
 import type { JobOutputs } from "../readers/job-outputs.ts";
 import type { ReaderKind } from "../readers/reader.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import { describeGroup } from "./catalog/describe.ts";
+import { describeGroup, summarize } from "./catalog/describe.ts";
 import { GroupDirectory } from "./catalog/directory.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import { GroupLookup, newMemberId } from "./coordinator/lookup.ts";
@@ -93,10 +93,8 @@ export class Groups implements GroupService {
     // The first assignment should include a stream that was just created on another node.
     await refreshView(this.deps.metadata);
     const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
-    this.lookup.checkGuard(coordinator);
-    const assignment = await coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
-    this.lookup.checkGuard(coordinator);
-    return assignment;
+    this.lookup.checkGuard(coordinator, request.memberId);
+    return coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
   }
 
   async assignment(group: string, claim: MemberClaim): Promise<Assignment> {
@@ -116,7 +114,8 @@ export class Groups implements GroupService {
   async awaitAssignment(group: string, claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment> {
     const coordinator = await this.lookup.ofMember(group, claim.memberId);
     const assignment = await coordinator.awaitAssignment(claim, held, signal);
-    this.lookup.checkGuard(coordinator);
+    // The member may have joined again meanwhile, with another token and other streams.
+    this.lookup.checkGuard(coordinator, claim.memberId);
     return assignment;
   }
 
@@ -147,8 +146,10 @@ export class Groups implements GroupService {
       const found = new Map<string, CommittedOffset>();
       for (const [streamId, offset] of coordinator.offsets.byStreamId) {
         const entry = liveEntry(view, streamId);
-        const unit = entry === null ? "" : unitName(view, entry);
-        if (entry !== null && (wanted.size === 0 || wanted.has(unit) || wanted.has(sourceName(view, entry)))) found.set(unit, offset);
+        if (entry === null) continue;
+        const unit = unitName(view, entry);
+        const name = sourceName(view, entry);
+        if (this.lookup.shows(name) && (wanted.size === 0 || wanted.has(unit) || wanted.has(name))) found.set(unit, offset);
       }
       return found;
     });
@@ -158,11 +159,31 @@ export class Groups implements GroupService {
     const { metadata } = this.deps;
     // A client takes a name without units for one that is new to the group, and may then skip the stream's records.
     if (options.stream !== undefined && unitsOf(metadata.view, options.stream, new Map()).length === 0) await refreshView(metadata);
-    return describeGroup(this.deps, await this.lookup.require(group), options);
+    return describeGroup(this.deps, await this.lookup.require(group), options, (name) => this.lookup.shows(name));
+  }
+
+  async deleteOffsets(group: string, name: string): Promise<number> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return 0;
+    return coordinator.change(() => {
+      const refusal = (problem: string): PicoError => new PicoError("conflict", `group ${JSON.stringify(group)} ${problem}`);
+      const isSubscribed = summarize(coordinator).members.some(({ subscription }) => subscription.includes(name));
+      if (isSubscribed) throw refusal(`still has members that subscribe to ${name}; stop them first`);
+      const streamIds = new Set(streamsOf(metadata.view, name).map(({ streamId }) => streamId));
+      const isPending = coordinator.pending.offsets().some(([streamId]) => streamIds.has(streamId));
+      if (isPending) throw refusal(`has offsets for ${name} in an open transaction; wait until that has ended`);
+      const deleted = [...streamIds].filter((streamId) => coordinator.offsets.stored.has(streamId));
+      coordinator.forget(new Set([name]), deleted);
+      return deleted.length;
+    });
   }
 
   async delete(group: string): Promise<void> {
-    await this.deleteIf(group, ({ memberCount, pending }) => {
+    await this.deleteIf(group, (coordinator) => {
+      this.lookup.checkDelete(coordinator);
+      const { memberCount, pending } = coordinator;
       if (pending.size > 0)
         throw new PicoError("conflict", `group ${JSON.stringify(group)} has offsets in an open transaction; wait until that has ended`);
       if (memberCount === 0) return true;

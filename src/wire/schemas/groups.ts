@@ -104,3 +104,8 @@ export const GroupList = t.Object(
   },
   { $id: "GroupList" },
 );
+
+export const DeletedOffsets = t.Object(
+  { deleted: Count("The number of units whose offsets this request has deleted") },
+  { $id: "DeletedOffsets" },
+);

@@ -58,7 +58,8 @@ export const ScopeSchema = t.Object(
     ),
     consumerGroups: t.Optional(
       t.Array(GroupMatcher, {
-        description: "The consumer groups that it may join, reset or delete, and the queues that it may use besides those whose names it covers. By default those of its issuer, or else any on its streams",
+        description:
+          "The consumer groups that it may join, reset or delete, and the queues that it may use besides those whose names it covers. By default those of its issuer, or else any on its streams",
       }),
     ),
     tokens: t.Optional(

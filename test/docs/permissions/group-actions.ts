@@ -54,6 +54,14 @@ export const GROUP_ACTIONS: Actions = {
       pico: (caller, { name, stream }) => caller.pico(`group reset ${name} ${stream} --offset 1`),
     },
   },
+  "delete the offsets in one stream": {
+    prepare: createGroup,
+    ways: {
+      HTTP: (caller, { name, stream }) => caller.http("DELETE", `/_sys/groups/${name}/offsets?stream=${stream}`),
+      client: ({ client }, { name, stream }) => client.group(name).deleteOffsets(stream),
+      pico: (caller, { name, stream }) => caller.pico(`group delete-offsets ${name} ${stream}`),
+    },
+  },
   "describe a group": {
     prepare: createGroup,
     ways: {

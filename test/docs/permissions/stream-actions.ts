@@ -191,10 +191,14 @@ export const STREAM_ACTIONS: Actions = {
       client: ({ client }, { stream }) => client.topic(stream).describe(),
     },
   },
-  "look up Kafka's offsets or configs": {
+  "look up the first and the next offset in Kafka": {
+    prepare: createTopic,
+    ways: { Kafka: (caller, { name }) => withKafkaAdmin(caller, (admin) => admin.fetchTopicOffsets(name)) },
+  },
+  "look up Kafka's configs, or an offset by time": {
     prepare: createTopic,
     ways: {
-      offsets: (caller, { name }) => withKafkaAdmin(caller, (admin) => admin.fetchTopicOffsets(name)),
+      offsets: (caller, { name }) => withKafkaAdmin(caller, (admin) => admin.fetchTopicOffsetsByTimestamp(name, 1)),
       configs: (caller, { name }) =>
         withKafkaAdmin(caller, (admin) =>
           admin.describeConfigs({ includeSynonyms: false, resources: [{ type: ConfigResourceTypes.TOPIC, name }] }),

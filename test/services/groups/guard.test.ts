@@ -1,4 +1,4 @@
-/** A member with other streams joins while a guarded request waits. */
+/** Which check of its guard a request must pass. */
 import { expect, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { GroupService, JoinRequest } from "../../../src/services/groups/core/group-service.ts";
@@ -9,10 +9,21 @@ import { joinRequest } from "./classic/requests.ts";
 const NEVER = new AbortController().signal;
 const DENIED = "permission_denied";
 
+const isShown = (name: string): boolean => name !== "/secret";
+
+function requireAll(streams: readonly string[]): void {
+  if (!streams.every(isShown)) throw new PicoError(DENIED, "not covered");
+}
+
 async function start(nodes: NodeGroup) {
   const wide: GroupService = (await nodes.start(1)).groups;
-  const narrow = wide.guardedBy((streams) => {
-    if (streams.includes("/secret")) throw new PicoError(DENIED, "not covered");
+  const narrow = wide.guardedBy({
+    checkUse(_group, streams) {
+      if (!streams.some(isShown)) requireAll(streams);
+    },
+    checkMember: requireAll,
+    checkDelete: requireAll,
+    shows: isShown,
   });
   return { wide, narrow };
 }
@@ -24,7 +35,7 @@ function httpJoin(name: string, isIncremental: boolean): JoinRequest {
   return { subscription: [name], memberId: null, instanceId: null, clientId: "client", isIncremental, ...timeouts };
 }
 
-test("a waiting Kafka join does not get the metadata of a member that its guard rejects", async () => {
+test("a waiting Kafka join succeeds although a member with other streams has joined", async () => {
   using nodes = new NodeGroup();
   const { wide, narrow } = await start(nodes);
   const { memberId } = await settled(narrow.classic.join("g", joinRequest(null), NEVER));
@@ -33,29 +44,17 @@ test("a waiting Kafka join does not get the metadata of a member that its guard 
   const joining = wide.classic.join("g", joinRequest(null, { subscription: ["/secret"] }), NEVER);
   await nodes.clock.advance(10);
   await settled(wide.classic.leave("g", [{ memberId, instanceId: null }]));
-  expect([await settled(waiting), await settled(joining)]).toMatchObject([DENIED, { generation: 2 }]);
+  expect([await settled(waiting), await settled(joining)]).toMatchObject([{ generation: 2 }, { generation: 2 }]);
 });
 
-test("a waiting Kafka sync must pass its guard again", async () => {
+test("of two tokens with different streams that create a group together, only the first joins", async () => {
   using nodes = new NodeGroup();
-  const wide = (await nodes.start(1)).groups;
-  let isCovered = true;
-  const narrow = wide.guardedBy(() => {
-    if (!isCovered) throw new PicoError(DENIED, "not covered");
-  });
-  const leader = await settled(wide.classic.join("g", joinRequest(null), NEVER));
-  const joining = narrow.classic.join("g", joinRequest(null), NEVER);
-  await nodes.clock.advance(10);
-  await settled(wide.classic.join("g", joinRequest(leader.memberId), NEVER));
-  const sync = { instanceId: null, generation: 2, protocolType: null, protocolName: null, shares: new Map() };
-  const waiting = outcomeOf(narrow.classic.sync("g", { ...sync, memberId: (await settled(joining)).memberId }, NEVER));
-  await nodes.clock.advance(10);
-  isCovered = false;
-  await settled(wide.classic.sync("g", { ...sync, memberId: leader.memberId }, NEVER));
-  expect(await settled(waiting)).toBe(DENIED);
+  const { wide, narrow } = await start(nodes);
+  const joins = [wide.join("g", httpJoin("/secret", true), NEVER), narrow.join("g", httpJoin("/t", true), NEVER)];
+  expect(await settled(Promise.all(joins.map(outcomeOf)))).toMatchObject([{ generation: 1 }, DENIED]);
 });
 
-test("a waiting HTTP join is rejected", async () => {
+test("a waiting HTTP join succeeds although a member with other streams has joined", async () => {
   using nodes = new NodeGroup();
   const { wide, narrow } = await start(nodes);
   await settled(narrow.join("g", httpJoin("/t", false), NEVER));
@@ -63,17 +62,19 @@ test("a waiting HTTP join is rejected", async () => {
   await nodes.clock.advance(10);
   const joining = wide.join("g", httpJoin("/secret", false), NEVER);
   await nodes.clock.advance(2000);
-  expect([await settled(waiting), await settled(joining)]).toMatchObject([DENIED, { generation: 2 }]);
+  expect([await settled(waiting), await settled(joining)]).toMatchObject([{ generation: 2 }, { generation: 2 }]);
 });
 
-test("a waiting HTTP heartbeat is rejected", async () => {
+test("a member goes on beside one with other streams, but cannot act in its name", async () => {
   using nodes = new NodeGroup();
   const { wide, narrow } = await start(nodes);
   const { memberId, revision } = await settled(narrow.join("g", httpJoin("/t", true), NEVER));
   const claim = { memberId, instanceId: null, generation: null };
   const waiting = outcomeOf(narrow.awaitAssignment("g", claim, { revision, holding: [], waitMs: 1000 }, NEVER));
   await nodes.clock.advance(10);
-  await settled(wide.join("g", httpJoin("/secret", true), NEVER));
+  const other = { ...claim, memberId: (await settled(wide.join("g", httpJoin("/secret", true), NEVER))).memberId };
   await nodes.clock.advance(1000);
-  expect(await settled(waiting)).toBe(DENIED);
+  expect(await settled(waiting)).toMatchObject({ memberId });
+  const asOther = [narrow.assignment("g", other), narrow.heartbeat("g", other), narrow.leave("g", other)];
+  expect(await settled(Promise.all(asOther.map(outcomeOf)))).toEqual([DENIED, DENIED, DENIED]);
 });

@@ -227,12 +227,18 @@ test("a classic newcomer gets no topic that a member has been told to give up, u
   expect([await older.poll(node), await newer.poll(node)]).toEqual([false, true]);
 });
 
-test.each(CHANGES)("from %s to %s, a token must cover the streams of the waiting member too", async (from, to) => {
+test.each(CHANGES)("from %s to %s, the guard gets the streams of the waiting member too", async (from, to) => {
   using nodes = new NodeGroup();
   const node = await nodes.start(1);
   await memberOf(from, ["/a"]).poll(node);
   await memberOf(to, ["/b"]).poll(node);
   const checked: (readonly string[])[] = [];
-  await settled(node.groups.guardedBy((streams) => checked.push(streams)).classic.summary("g"));
+  const guarded = node.groups.guardedBy({
+    checkUse: (_group, streams) => checked.push(streams),
+    checkMember() {},
+    checkDelete() {},
+    shows: () => true,
+  });
+  await settled(guarded.classic.summary("g"));
   expect(checked).toEqual([["/a", "/b"]]);
 });

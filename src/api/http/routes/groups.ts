@@ -1,4 +1,4 @@
-/** The routes under `/_groups`. Any node serves the list. The others go to the owner of the group's hidden stream. */
+/** The routes under `/_groups` and `/_sys/groups`. Any node serves the list. The others go to the owner of the group's hidden stream. */
 import { Type as t } from "@sinclair/typebox";
 import { isUnderPrefix } from "../../../domain/auth/matcher.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
@@ -9,7 +9,7 @@ import { type GroupFilter, type GroupService, groupStreamName, type KnownStreams
 import { GroupAccess, type GroupAction } from "../../../services/groups/group-access.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
-import { Assignment, Group, GroupList, Joined, Offsets } from "../../../wire/schemas/groups.ts";
+import { Assignment, DeletedOffsets, Group, GroupList, Joined, Offsets } from "../../../wire/schemas/groups.ts";
 import { Expecting } from "../../../wire/schemas/read-value.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { allowedWaitMs } from "../live/brief-wait.ts";
@@ -378,6 +378,37 @@ const commit = route({
     await (claim === null ? call.audit([{ act: "reset_offsets", name: call.params.group }], commitAll) : commitAll());
   },
 });
+
+const deleteOffsets = route({
+  method: "DELETE",
+  path: "/_sys/groups/{group}/offsets",
+  audit: ({ params }) => ({ act: "delete_offsets", name: params.group }),
+  permission: requireConsume,
+  owner: coordinator,
+  summary: "Delete a group's offsets in one stream",
+  description: "The group keeps its other offsets, and no longer counts as a reader of this stream or topic.",
+  query: { stream: { description: "Required: the stream or topic.", schema: t.String() } },
+  responses: {
+    ...ANY_NODE,
+    200: { description: "The offsets are gone. A group that does not exist has none", schema: DeletedOffsets, example: { deleted: 3 } },
+    307: OF_GROUP[307],
+    409: failure(
+      "A member subscribes to the stream, or an open transaction has offsets for it",
+      "conflict",
+      'group "workers" still has members that subscribe to /jobs; stop them first',
+    ),
+  },
+  async handle(call) {
+    const { access, groups } = scopeOf(call, "consume");
+    const { stream } = call.query();
+    if (!stream) throw invalidField("parameter", "stream", "the name of a stream or topic", "");
+    return { deleted: await groups.deleteOffsets(call.params.group, access.streamName(stream)) };
+  },
+});
+
+const { locate: _locate, unknownPath: _unknownPath, ...SYSTEM_FAMILY } = FAMILY;
+
+export const SYSTEM_GROUP_ROUTES: RouteFamily = { ...SYSTEM_FAMILY, routes: [deleteOffsets] };
 
 export const GROUP_ROUTES: RouteFamily = {
   ...FAMILY,

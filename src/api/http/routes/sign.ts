@@ -55,7 +55,10 @@ const SignRequest = t.Object(
       ),
     ),
     consumerGroups: t.Optional(
-      t.Array(GroupMatcher, { description: "The consumer groups that it may join, reset or delete, and the queues that it may use besides those whose names it covers. By default those of the caller" }),
+      t.Array(GroupMatcher, {
+        description:
+          "The consumer groups that it may join, reset or delete, and the queues that it may use besides those whose names it covers. By default those of the caller",
+      }),
     ),
     ttlSeconds: t.Optional(t.Integer({ minimum: 1, maximum: SIGNED_TOKEN_SECONDS_MAX, default: SIGNED_TOKEN_SECONDS_DEFAULT })),
     subject: t.Optional(Subject),

@@ -21,6 +21,12 @@ const OPERATIONS = {
 
 export const DESCRIBE_PERMISSIONS: readonly Permission[] = ["head", "view"];
 
+/**
+ * For the ends of a partition, which the response to a Produce shows anyway, and for a group's offset in it. A consumer looks those up for
+ * all of its topics together, and reads none if that fails for one. So, as in Kafka, only the Fetch of a topic that it may write fails.
+ */
+export const POSITION_PERMISSIONS: readonly Permission[] = [...DESCRIBE_PERMISSIONS, "append"];
+
 /** The value of a field for authorized operations that the client did not ask for. */
 export const OPERATIONS_OMITTED = -(2 ** 31);
 

@@ -7,6 +7,7 @@ import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { auditOf } from "../audit.ts";
 import { NO_LEADER_EPOCH } from "../brokers.ts";
 import { cleanupPolicyOf } from "../cluster/cleanup-policy.ts";
+import { DESCRIBE_PERMISSIONS, POSITION_PERMISSIONS } from "../cluster/permissions.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
@@ -40,7 +41,8 @@ export async function listOffsets(
     if (timestamp < (version >= 7 ? HIGHEST_TIMESTAMP : EARLIEST)) {
       throw new KafkaError("UNSUPPORTED_VERSION", `version ${version} has no special timestamp ${timestamp}`);
     }
-    const entry = await context.partitions.resolve(name, partitionIndex, call.grant, ["head", "view"]);
+    const permissions = timestamp === LATEST || timestamp === EARLIEST ? POSITION_PERMISSIONS : DESCRIBE_PERMISSIONS;
+    const entry = await context.partitions.resolve(name, partitionIndex, call.grant, permissions);
     return findOffset(context, entry.name, timestamp, isUncommittedLevel(isolationLevel), call.signal);
   });
   return {
@@ -80,7 +82,7 @@ export async function offsetForLeaderEpoch(
   { grant }: Call,
 ): Promise<ResponseBody<"OffsetForLeaderEpoch">> {
   const results = await forEachPartition(context, topics, CONCURRENCY, async ({ topic }, { partition, leaderEpoch }) => {
-    const entry = await context.partitions.resolve(topic, partition, grant, ["head", "view"]);
+    const entry = await context.partitions.resolve(topic, partition, grant, POSITION_PERMISSIONS);
     const { nextOffset, highWatermark = nextOffset } = await context.streams.head(entry.name);
     return leaderEpoch === NO_LEADER_EPOCH ? {} : { leaderEpoch, endOffset: highWatermark };
   });

@@ -28,6 +28,7 @@ export async function describeGroups({ body }: KafkaRequest<"DescribeGroups">, c
     let summary: GroupSummary | null;
     try {
       summary = await call.groups.classic.summary(await call.open(groupId));
+      for (const { subscription } of summary?.members ?? []) call.access.requireMember(subscription);
     } catch (error) {
       return { ...unknown, groupState: "", errorCode: call.errorCodeOf(error) };
     }

@@ -1,6 +1,7 @@
 /** Reads which streams a consumer's opaque bytes name, for tokens and operators, and writes such bytes for HTTP members. */
 
 import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -13,7 +14,7 @@ import {
   type TopicFilter,
 } from "../../../services/groups/classic/protocol.ts";
 import { streamNameOf, topicNameOf } from "../topic-names.ts";
-import { decodeConsumerMessage, encodeConsumerMessage } from "../wire/consumer-protocol.ts";
+import { consumerVersionOf, decodeConsumerMessage, encodeConsumerMessage } from "../wire/consumer-protocol.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { GroupCall } from "./group-call.ts";
 
@@ -27,7 +28,7 @@ export function fromOpaque(opaque: Opaque): Uint8Array {
   return Uint8Array.fromBase64(opaque);
 }
 
-/** The absolute names in the metadata of a join, sorted. Throws unless the token may read them. */
+/** The absolute names in the metadata of a join, sorted, without those that the token may not read. A Fetch reports those. */
 export function subscribedNames({ access, client: { grant } }: GroupCall, metadata: readonly Uint8Array[]): string[] {
   const topics = new Set(metadata.flatMap((bytes) => orNothing(() => decodeConsumerMessage("ConsumerProtocolSubscription", bytes).topics)));
   if (topics.size > GROUP_UNITS_MAX) {
@@ -37,8 +38,21 @@ export function subscribedNames({ access, client: { grant } }: GroupCall, metada
     );
   }
   const names = [...topics].flatMap((topic) => orNothing(() => [streamNameOf(topic, grant)]));
-  for (const name of names) access.requireStream(name);
-  return names.sort();
+  return names.filter((name) => access.allowsStream(name)).sort();
+}
+
+/** Returns a member's metadata without the topics that the token may not know of. It is the same object if there are none. */
+export function withoutHiddenTopics(metadata: Uint8Array, grant: Grant | null): Uint8Array {
+  if (grant === null || grant.coversAllStreams) return metadata;
+  const [decoded] = orNothing(() => [decodeConsumerMessage("ConsumerProtocolSubscription", metadata)]);
+  if (decoded === undefined) return metadata;
+  const isKnown = (topic: string): boolean => orNothing(() => [streamNameOf(topic, grant)]).every((name) => grant.covers(name));
+  const topics = decoded.topics.filter(isKnown);
+  const ownedPartitions = decoded.ownedPartitions.filter(({ topic }) => isKnown(topic));
+  if (topics.length === decoded.topics.length && ownedPartitions.length === decoded.ownedPartitions.length) return metadata;
+  // A sticky assignor keeps the names of topics in the user data too.
+  const narrowed = { ...decoded, topics, ownedPartitions, userData: EMPTY_BYTES };
+  return encodeConsumerMessage("ConsumerProtocolSubscription", consumerVersionOf(metadata), narrowed);
 }
 
 /** The stream ids of the partitions in an assignment that exist, and that the token may read. */

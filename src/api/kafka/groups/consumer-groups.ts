@@ -12,7 +12,6 @@ import { TopicIds } from "../cluster/topic-ids.ts";
 import { ElasticTopicError, isElasticTopic, warnOfElasticTopic } from "../elastic-topics.ts";
 import type { ErrorOverrides } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
-import { authorizeTopic } from "../partitions.ts";
 import { streamNameOf, topicNameOf } from "../topic-names.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
@@ -22,6 +21,7 @@ import { orNothing, partitionsOf } from "./consumer-bytes.ts";
 import type { GroupCall } from "./group-call.ts";
 import { ResponseSize } from "./response-size.ts";
 import { TopicPatterns } from "./topic-patterns.ts";
+import { divideTopics, UnreadableTopics } from "./unreadable-topics.ts";
 
 const HEARTBEAT_MS = 5000;
 /** Nobody reads a partition between its release and the next heartbeat of the member that waits for it. */
@@ -44,6 +44,7 @@ const HEARTBEAT_ERRORS: ErrorOverrides = {
 export class ConsumerGroupRequests {
   readonly #ids: TopicIds;
   readonly #patterns: TopicPatterns;
+  readonly #unreadable = new UnreadableTopics();
 
   constructor(private readonly context: KafkaContext) {
     this.#ids = new TopicIds(context.settings.clusterId);
@@ -51,20 +52,27 @@ export class ConsumerGroupRequests {
   }
 
   async heartbeat(request: KafkaRequest<"ConsumerGroupHeartbeat">, call: GroupCall): Promise<ResponseBody<"ConsumerGroupHeartbeat">> {
-    const { settings } = this.context;
+    const { settings, metadata } = this.context;
     const { body } = request;
     try {
       const problem = problemOf(request);
       if (problem !== null) throw new KafkaError("INVALID_REQUEST", problem);
       const group = await call.open(body.groupId);
-      const heartbeat = this.#read(request, call);
+      const { grant } = call.client;
+      const validTopics = body.subscribedTopicNames?.filter((topic) => orNothing(() => [streamNameOf(topic, grant)]).length > 0);
+      const subscription = validTopics === undefined ? null : divideTopics(validTopics, grant);
+      const heartbeat = this.#read(request, subscription?.readable ?? null, call);
       if (body.memberEpoch >= 0) this.#checkForElasticTopics(heartbeat, call);
       const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, call.client.startNext);
+      const unreadable = epoch < 0 ? [] : subscription?.unreadable;
+      const hasOtherUnreadable = unreadable !== undefined && this.#unreadable.set(group, heartbeat.memberId, unreadable);
       const isUrgent = !isSettled && PATIENT_CLIENTS.includes(call.client.clientSoftware);
       const intervalMs = Math.min(isUrgent ? UNSETTLED_HEARTBEAT_MS : HEARTBEAT_MS, Math.floor(settings.sessionTimeoutMs / 3));
       // After an error, a client sends all fields, and expects all in return.
       const isFull = epoch > 0 && body.rebalanceTimeoutMs >= 0 && body.topicPartitions !== null;
-      const assignment = isFull || epoch !== body.memberEpoch ? this.#assignmentOf(assigned, call) : null;
+      const unreadableIds = this.#unreadable.streamIdsOf(metadata.view, group, heartbeat.memberId);
+      const hasNews = epoch !== body.memberEpoch || hasOtherUnreadable;
+      const assignment = isFull || hasNews ? this.#assignmentOf([...assigned, ...unreadableIds], call) : null;
       return { memberId: heartbeat.memberId, memberEpoch: epoch, heartbeatIntervalMs: epoch < 0 ? 0 : intervalMs, assignment };
     } catch (error) {
       const { errorCode, message } = call.errorOf(error, HEARTBEAT_ERRORS);
@@ -72,11 +80,14 @@ export class ConsumerGroupRequests {
     }
   }
 
-  #read({ body, clientId }: KafkaRequest<"ConsumerGroupHeartbeat">, { client: { grant, clientHost } }: GroupCall): ConsumerHeartbeat {
+  #read(
+    { body, clientId }: KafkaRequest<"ConsumerGroupHeartbeat">,
+    names: readonly string[] | null,
+    { client: { grant, clientHost } }: GroupCall,
+  ): ConsumerHeartbeat {
     const assignor = ASSIGNORS.find((name) => name === body.serverAssignor) ?? null;
     if (assignor === null && body.serverAssignor !== null)
       throw new KafkaError("UNSUPPORTED_ASSIGNOR", `unknown assignor ${quoteInput(body.serverAssignor)}; use ${ASSIGNORS.join(" or ")}`);
-    const validTopics = body.subscribedTopicNames?.filter((topic) => orNothing(() => [streamNameOf(topic, grant)]).length > 0);
     return {
       memberId: body.memberId || newMemberId(this.context.random, "consumer"),
       instanceId: body.instanceId,
@@ -87,7 +98,7 @@ export class ConsumerGroupRequests {
       rebalanceTimeoutMs: body.rebalanceTimeoutMs > 0 ? body.rebalanceTimeoutMs : null,
       zone: body.rackId || null,
       assignor,
-      names: validTopics === undefined ? null : Array.from(new Set(validTopics), (topic) => authorizeTopic(topic, grant, "read")).sort(),
+      names,
       pattern: body.subscribedTopicRegex,
       holding: body.topicPartitions && this.#streamIdsOf(body.topicPartitions),
       scope: grant === null ? undefined : JSON.stringify(grant.scope),
@@ -141,6 +152,7 @@ export class ConsumerGroupRequests {
   async #describeGroup(groupId: string, call: GroupCall): Promise<ConsumerGroupDescribeResponseDescribedGroup> {
     try {
       const { state, generation, assignor, ...group } = await call.groups.consumer.describe(await call.open(groupId));
+      for (const { subscription } of [...group.members, ...group.classicMembers]) call.access.requireMember(subscription);
       const members = group.members.map(({ kafka, ...member }) => ({
         memberId: member.memberId,
         instanceId: member.instanceId,

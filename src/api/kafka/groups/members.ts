@@ -10,12 +10,23 @@ import {
 } from "../../../domain/limits.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import type { ClassicClaim, ClassicJoin, ClassicSync, MemberShare } from "../../../services/groups/classic/protocol.ts";
+import type { ClassicClaim, ClassicJoin, ClassicSync, MemberShare, Opaque } from "../../../services/groups/classic/protocol.ts";
 import { isIdentifier } from "../../../services/groups/group-access.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
-import { assignedStreamIds, CONSUMER_PROTOCOL_TYPE, fromOpaque, narrowShare, subscribedNames, toOpaque } from "./consumer-bytes.ts";
+import {
+  assignedStreamIds,
+  CONSUMER_PROTOCOL_TYPE,
+  fromOpaque,
+  narrowShare,
+  subscribedNames,
+  toOpaque,
+  withoutHiddenTopics,
+} from "./consumer-bytes.ts";
 import type { GroupCall } from "./group-call.ts";
+
+const NO_COMPLETE_MEMBER =
+  "the leader of a Kafka group cannot assign a topic that its token does not cover; let one member read all of the group's topics, or use group.protocol=consumer";
 
 export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupCall): Promise<ResponseBody<"JoinGroup">> {
   const { body, version } = request;
@@ -35,12 +46,19 @@ export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupC
     const members = result.members.map((member) => ({
       memberId: member.memberId,
       groupInstanceId: member.instanceId,
-      metadata: fromOpaque(member.metadata),
+      metadata: protocolType === CONSUMER_PROTOCOL_TYPE ? shownToLeader(member.metadata, body.groupId, call) : fromOpaque(member.metadata),
     }));
     return { generationId: generation, protocolType, protocolName, leader: leaderId, skipAssignment: skipsAssignment, memberId, members };
   } catch (error) {
     return reject(call.errorCodeOf(error), body.memberId);
   }
+}
+
+function shownToLeader(opaque: Opaque, group: string, { client, context }: GroupCall): Uint8Array {
+  const metadata = fromOpaque(opaque);
+  const shown = withoutHiddenTopics(metadata, client.grant);
+  if (shown !== metadata) context.notices.warn(NO_COMPLETE_MEMBER, { group });
+  return shown;
 }
 
 function readJoin({ body, version, clientId }: KafkaRequest<"JoinGroup">, call: GroupCall): ClassicJoin {
@@ -53,6 +71,9 @@ function readJoin({ body, version, clientId }: KafkaRequest<"JoinGroup">, call: 
   }
   const metadata = protocols.map((protocol) => protocol.metadata);
   checkSize(metadata);
+  const isConsumer = protocolType === CONSUMER_PROTOCOL_TYPE;
+  // A leader with a wider token would otherwise give the member partitions that nobody then reads.
+  const offered = (bytes: Uint8Array): Opaque => toOpaque(isConsumer ? withoutHiddenTopics(bytes, call.client.grant) : bytes);
   return {
     memberId: body.memberId || null,
     protocolType,
@@ -62,8 +83,8 @@ function readJoin({ body, version, clientId }: KafkaRequest<"JoinGroup">, call: 
       clientHost: call.client.clientHost,
       sessionTimeoutMs,
       rebalanceTimeoutMs: rebalanceTimeoutMs > 0 ? rebalanceTimeoutMs : sessionTimeoutMs,
-      protocols: protocols.map((protocol) => ({ name: protocol.name, metadata: toOpaque(protocol.metadata) })),
-      subscription: protocolType === CONSUMER_PROTOCOL_TYPE ? subscribedNames(call, metadata) : [],
+      protocols: protocols.map((protocol) => ({ name: protocol.name, metadata: offered(protocol.metadata) })),
+      subscription: isConsumer ? subscribedNames(call, metadata) : [],
     },
     needsIdFirst: version >= 4,
     canSkipAssignment: version >= 9,
@@ -81,7 +102,7 @@ export async function syncGroup({ body }: KafkaRequest<"SyncGroup">, call: Group
   const { protocolType, protocolName, assignments } = body;
   try {
     const group = await call.open(body.groupId);
-    const shares = assignments.length === 0 ? new Map() : await readShares(group, assignments, call);
+    const shares = assignments.length === 0 ? new Map() : await readShares(group, body, call);
     const narrow: ClassicSync["narrow"] = (share, mayRead) => narrowShare(call, share, mayRead);
     const request = { ...claimOf(body), protocolType, protocolName, shares, narrow };
     const result = await call.groups.classic.sync(group, request, call.client.signal);
@@ -91,11 +112,11 @@ export async function syncGroup({ body }: KafkaRequest<"SyncGroup">, call: Group
   }
 }
 
-async function readShares(group: string, assignments: RequestBody<"SyncGroup">["assignments"], call: GroupCall) {
+async function readShares(group: string, { assignments, memberId: leaderId }: RequestBody<"SyncGroup">, call: GroupCall) {
   checkSize(assignments.map(({ assignment }) => assignment));
   // The leader may have seen a new partition on another node.
   await refreshView(call.context.metadata);
-  const isConsumer = (await call.groups.classic.summary(group))?.protocolType === CONSUMER_PROTOCOL_TYPE;
+  const isConsumer = (await call.groups.classic.summary(group, leaderId))?.protocolType === CONSUMER_PROTOCOL_TYPE;
   const shareOf = (bytes: Uint8Array): MemberShare => ({
     assignment: toOpaque(bytes),
     assigned: isConsumer ? assignedStreamIds(call, bytes) : [],

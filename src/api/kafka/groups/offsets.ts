@@ -1,6 +1,5 @@
 /** OffsetCommit, OffsetFetch and OffsetDelete. A partition that cannot be used gets its own error, and the others go ahead. */
 
-import type { Permission } from "../../../domain/auth/scope.ts";
 import { OFFSET_METADATA_BYTES_MAX } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
@@ -8,8 +7,10 @@ import type { CommittedOffset, OnApplied } from "../../../services/groups/core/g
 import { EARLIEST_POSITION, type StoredOffset } from "../../../services/groups/core/record-format.ts";
 import { STALE_EPOCH } from "../../../services/groups/membership/member-epochs.ts";
 import { auditOf } from "../audit.ts";
+import { POSITION_PERMISSIONS } from "../cluster/permissions.ts";
 import { ElasticTopicError } from "../elastic-topics.ts";
-import { authorizeTopic } from "../partitions.ts";
+import { authorizeTopic, type Permissions } from "../partitions.ts";
+import { streamNameOf } from "../topic-names.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import type { OffsetCommitRequestPartition, OffsetFetchRequestGroup, OffsetFetchResponseGroup } from "../wire/messages.ts";
@@ -112,9 +113,12 @@ async function fetchGroup(
   return { groupId, topics };
 }
 
-async function fetchAll(read: ReadOffsets, { context, client }: GroupCall) {
+/** As in Kafka, it leaves out the topics that the token may not view. */
+async function fetchAll(read: ReadOffsets, { access, context, client }: GroupCall) {
   const offsets = await read(null);
-  return partitionsOf(context.metadata.view, offsets.keys(), client.grant).map(({ topic, partitions }) => ({
+  const topics = partitionsOf(context.metadata.view, offsets.keys(), client.grant);
+  const shown = topics.filter(({ topic }) => access.allowsStream(streamNameOf(topic, client.grant)));
+  return shown.map(({ topic, partitions }) => ({
     name: topic,
     partitions: partitions.map(({ partition, streamId }) => fetched(partition, offsets.get(streamId), NONE)),
   }));
@@ -122,7 +126,7 @@ async function fetchAll(read: ReadOffsets, { context, client }: GroupCall) {
 
 /** As in Kafka, a partition that does not exist has no offset, and no error. */
 async function fetchSome(read: ReadOffsets, asked: readonly Topic<Indexed>[], call: GroupCall) {
-  const topics = await resolvePartitions(asked, call, "view");
+  const topics = await resolvePartitions(asked, call, POSITION_PERMISSIONS);
   const offsets = await read(usable(topics).map(({ streamId }) => streamId));
   return mapPartitions(topics, ({ partitionIndex, streamId, errorCode }) =>
     fetched(partitionIndex, offsets.get(streamId), errorCode === TOPIC_AUTHORIZATION_FAILED ? errorCode : NONE),
@@ -159,7 +163,7 @@ export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call:
 export async function resolvePartitions<Partition extends Indexed>(
   topics: readonly Topic<Partition>[],
   call: ClientCall,
-  permission: Permission,
+  permission: Permissions,
 ): Promise<Topic<Resolved<Partition>>[]> {
   const resolveAll = () => topics.map((topic) => resolveTopic(topic, call, permission));
   const resolved = resolveAll();
@@ -171,7 +175,7 @@ export async function resolvePartitions<Partition extends Indexed>(
 function resolveTopic<Partition extends Indexed>(
   { name, partitions }: Topic<Partition>,
   call: ClientCall,
-  permission: Permission,
+  permission: Permissions,
 ): Topic<Resolved<Partition>> {
   let streamIds: readonly number[] = [];
   let errorCode: number = UNKNOWN_TOPIC_OR_PARTITION;

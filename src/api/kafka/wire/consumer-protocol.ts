@@ -19,6 +19,11 @@ export function decodeConsumerMessage<Name extends ConsumerMessage>(name: Name, 
   return messageCodec(name, Math.min(version, VERSION_MAX)).read(reader);
 }
 
+/** The version with which `decodeConsumerMessage` has read these bytes. */
+export function consumerVersionOf(bytes: Uint8Array): number {
+  return Math.min(new WireReader(bytes).int16(), VERSION_MAX);
+}
+
 export function encodeConsumerMessage<Name extends ConsumerMessage>(
   name: Name,
   version: number,

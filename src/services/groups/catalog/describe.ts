@@ -1,5 +1,5 @@
 /** Describes a group for operators: its members, and how far it has come in each unit. */
-import { liveEntry } from "../../../metadata/live-entry.ts";
+import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { unitName, unitsOf } from "../../cluster/units.ts";
@@ -36,10 +36,12 @@ export function summarize({ kind, protocol, classic, membership }: Coordinator):
   return { kind, protocol, state, generation, protocolType, protocolName, leaderId: null, members };
 }
 
+/** Leaves out the streams and topics that `isShown` rejects. */
 export async function describeGroup(
   { metadata, cluster }: DescribeDeps,
   coordinator: Coordinator,
   { stream, withTimes = false }: DescribeOptions,
+  isShown: (name: string) => boolean,
 ): Promise<GroupDescription> {
   const { view } = metadata;
   const { membership, offsets } = coordinator;
@@ -54,11 +56,12 @@ export async function describeGroup(
       protocolType: protocolType || null,
       members: members.map(({ memberId, instanceId, clientId, subscription, assigned }) => {
         const entries = assigned.flatMap((streamId) => liveEntry(view, streamId) ?? []);
-        return { memberId, instanceId, clientId, subscription, assignment: entries.map((entry) => unitName(view, entry)).sort() };
+        const assignment = entries.filter((entry) => isShown(sourceName(view, entry))).map((entry) => unitName(view, entry));
+        return { memberId, instanceId, clientId, subscription: subscription.filter(isShown), assignment: assignment.sort() };
       }),
       units: coordinator
         .streamNames()
-        .filter((name) => name === (stream ?? name))
+        .filter((name) => name === (stream ?? name) && isShown(name))
         .flatMap((name) =>
           unitsOf(view, name, offsets.byStreamId).map(({ entry, blockedBy }) => ({
             entry,

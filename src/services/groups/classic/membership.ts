@@ -28,7 +28,7 @@ import type {
   MemberShare,
   SyncResult,
 } from "./protocol.ts";
-import { metadataFor, selectProtocol } from "./selection.ts";
+import { metadataFor, selectLeader, selectProtocol } from "./selection.ts";
 
 export type Reply<Result> = (outcome: Result | PicoError) => void;
 
@@ -136,6 +136,11 @@ export class ClassicMembership {
   /** Without members, those of the last one. */
   subscribedNames(): Set<string> {
     return new Set(this.size === 0 ? this.#lastSubscription : this.#members.values().flatMap(({ stored }) => stored.subscription));
+  }
+
+  /** An empty member id stands for the member with the instance id. */
+  find({ memberId, instanceId }: Leaver): ClassicMember | undefined {
+    return (memberId === "" && instanceId !== null ? this.#byInstanceId.get(instanceId) : this.#members.get(memberId))?.stored;
   }
 
   /** Removes names from the subscription that a group without members remembers. */
@@ -381,7 +386,8 @@ export class ClassicMembership {
     this.state = this.size === 0 ? "Empty" : "CompletingRebalance";
     this.#protocolName = selectProtocol(this.current.members);
     assert(this.size === 0 || this.#protocolName !== null, "the members of a group have a protocol in common");
-    this.#leaderId = (joined.find(({ stored }) => stored.memberId === this.#leaderId) ?? joined[0])?.stored.memberId ?? null;
+    const candidates = joined.map(({ stored }) => stored);
+    this.#leaderId = selectLeader(candidates, this.#leaderId, this.subscribedNames().size)?.memberId ?? null;
     this.#hasUnsavedChange = true;
     this.#startPhase(nowMs);
     for (const member of this.#members.values()) {

@@ -1,5 +1,5 @@
-/** Chooses the protocol of a generation from those that the members offer. */
-import type { MemberProfile, Opaque } from "./protocol.ts";
+/** Chooses the leader of a generation, and its protocol from those that the members offer. */
+import type { ClassicMember, MemberProfile, Opaque } from "./protocol.ts";
 
 type Offer = Pick<MemberProfile, "protocols">;
 
@@ -22,4 +22,18 @@ export function selectProtocol(members: readonly Offer[]): string | null {
 
 export function metadataFor({ protocols }: Offer, protocolName: string | null): Opaque {
   return protocols.find(({ name }) => name === protocolName)?.metadata ?? "";
+}
+
+/**
+ * A leader can assign only the topics that its token lets it see. So a member that subscribes to all `topicCount` topics of the group is
+ * preferred, and among equals the previous leader.
+ */
+export function selectLeader(
+  candidates: readonly ClassicMember[],
+  previousId: string | null,
+  topicCount: number,
+): ClassicMember | undefined {
+  const complete = candidates.filter(({ subscription }) => subscription.length >= topicCount);
+  const preferred = complete.length > 0 ? complete : candidates;
+  return preferred.find(({ memberId }) => memberId === previousId) ?? preferred[0];
 }

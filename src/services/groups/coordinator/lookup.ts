@@ -6,7 +6,9 @@ import type { CoordinatorHost } from "../../coordination/coordinator-host.ts";
 import type { StreamService } from "../../streams/stream-service.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
 import { unknownMember } from "../classic/admission.ts";
-import { type GroupGuard, groupStreamName, type OffsetChanges } from "../core/group-service.ts";
+import type { Leaver } from "../classic/protocol.ts";
+import { type GroupGuard, groupOfStream, groupStreamName, type OffsetChanges } from "../core/group-service.ts";
+import { namesOfMembers } from "../membership/protocol-change.ts";
 import type { Coordinator } from "./coordinator.ts";
 
 export interface LookupDeps {
@@ -31,11 +33,28 @@ export class GroupLookup {
   }
 
   /**
-   * A join calls this again, without an await before it takes effect: two tokens may have created the group together. So does every
-   * request after a wait, during which a member with other streams may have joined.
+   * Checks the request as a member's if the group has the member that it names. A join calls this again, without an await before it takes
+   * effect: two tokens may have created the group together.
    */
-  checkGuard(coordinator: Coordinator): void {
-    this.guard?.(coordinator.streamNames());
+  checkGuard(coordinator: Coordinator, memberId: string | null = null): void {
+    const { guard } = this;
+    if (guard === null) return;
+    const subscription = memberId === null ? null : coordinator.subscriptionOf({ memberId, instanceId: null });
+    if (subscription === null) guard.checkUse(groupOfStream(coordinator.log.name), coordinator.streamNames(), namesOfMembers(coordinator));
+    else guard.checkMember(subscription);
+  }
+
+  /** Checks a request to remove a member, which may name it by its instance id alone. */
+  checkLeaver(coordinator: Coordinator, leaver: Leaver): void {
+    this.guard?.checkMember(coordinator.subscriptionOf(leaver) ?? []);
+  }
+
+  checkDelete(coordinator: Coordinator): void {
+    this.guard?.checkDelete(coordinator.streamNames());
+  }
+
+  shows(name: string): boolean {
+    return this.guard?.shows(name) ?? true;
   }
 
   /** The coordinators in this node's memory. */
@@ -52,10 +71,10 @@ export class GroupLookup {
    * A commit passes its `changes`. A consumer may send its last commit and close the connection at once, so one that moves no offset back
    * is carried out even if its client leaves during the load.
    */
-  async find(group: string, changes?: OffsetChanges): Promise<Coordinator | null> {
+  async find(group: string, changes?: OffsetChanges, memberId: string | null = null): Promise<Coordinator | null> {
     const isHarmless = changes && (({ offsets }: Coordinator) => offsets.isOnlyForward(changes));
     const coordinator = await this.host.find(groupStreamName(group), this.clientGone, isHarmless);
-    if (coordinator !== null) this.checkGuard(coordinator);
+    if (coordinator !== null) this.checkGuard(coordinator, memberId);
     return coordinator;
   }
 
@@ -66,7 +85,7 @@ export class GroupLookup {
   }
 
   async ofMember(group: string, memberId: string, changes?: OffsetChanges): Promise<Coordinator> {
-    const coordinator = await this.find(group, changes);
+    const coordinator = await this.find(group, changes, memberId);
     if (coordinator === null) throw unknownMember(memberId);
     return coordinator;
   }

@@ -209,8 +209,8 @@ export interface ClassicGroupService {
   ): Promise<ReadonlyMap<number, CommittedOffset | null>>;
   /** Keeps and returns those that a member subscribes to. Throws `conflict` if the group has members that are not consumers. */
   deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>>;
-  /** Null if the group does not exist. */
-  summary(group: string): Promise<GroupSummary | null>;
+  /** Null if the group does not exist. `memberId` is the member that asks, if any. */
+  summary(group: string, memberId?: string): Promise<GroupSummary | null>;
 }
 
 /** A field that is null is unchanged since the member's last heartbeat. */
@@ -263,8 +263,16 @@ export interface TransactionalOffsetService {
   stage(group: string, staged: StagedOffsets, claim: ClassicClaim, onApplied?: OnApplied): Promise<void>;
 }
 
-/** Throws to reject a request for a group that has these streams and topics. */
-export type GroupGuard = (streams: readonly string[]) => void;
+/** Applies a request's token to the streams and topics that a group has. The checks throw to reject the request. */
+export interface GroupGuard {
+  /** For a request that is not a member's, such as a first join or a look at the offsets. `subscribed` are the members' streams. */
+  checkUse(group: string, streams: readonly string[], subscribed: ReadonlySet<string>): void;
+  /** For a request in the name of a member. What the other members read does not matter to it. */
+  checkMember(subscription: readonly string[]): void;
+  checkDelete(streams: readonly string[]): void;
+  /** Whether descriptions and offsets include the stream or topic. */
+  shows(name: string): boolean;
+}
 
 /** The streams and topics of a group, as far as they are known without loading it. */
 export interface KnownStreams {
@@ -306,6 +314,11 @@ export interface GroupService {
   /** Returns the offsets by unit. `names` are streams, topics or units; none means all. An unknown group has no offsets. */
   offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>>;
   describe(group: string, options?: DescribeOptions): Promise<GroupDescription>;
+  /**
+   * Makes the group forget a stream or topic, with the offsets of all its units, and returns how many offsets those were. An unknown group
+   * has none. Throws `conflict` while a member subscribes to it.
+   */
+  deleteOffsets(group: string, name: string): Promise<number>;
   /** Throws `conflict` while the group has members. */
   delete(group: string): Promise<void>;
   /** Lists the cluster's groups in byte order, on any node, and loads none. */

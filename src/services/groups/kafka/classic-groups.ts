@@ -27,21 +27,23 @@ export class ClassicGroups implements ClassicGroupService {
     const { memberId, profile } = request;
     const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
     if (memberId === null && coordinator.hasMembersBesides("classic")) await coordinator.prepareMixedJoin("classic", profile.instanceId);
-    this.lookup.checkGuard(coordinator);
+    const checkGuard = (): void => this.lookup.checkGuard(coordinator, memberId);
+    checkGuard();
     const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);
     const start = (nowMs: number, reply: Reply<JoinResult>) => {
       coordinator.checkProtocol("classic", request.protocolType);
       coordinator.classic.join(request, newId, nowMs, reply);
     };
     return coordinator.withoutTimeout({ memberId: memberId ?? newId, instanceId: profile.instanceId }, () =>
-      awaitReply(this.lookup, coordinator, signal, start, (reply) => coordinator.classic.abandonJoin(reply)),
+      awaitReply(checkGuard, coordinator, signal, start, (reply) => coordinator.classic.abandonJoin(reply)),
     );
   }
 
   async sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult> {
     const coordinator = await this.lookup.ofMember(group, request.memberId);
+    const checkGuard = (): void => this.lookup.checkGuard(coordinator, request.memberId);
     return coordinator.withoutTimeout(request, () =>
-      awaitReply<SyncResult>(this.lookup, coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply)),
+      awaitReply<SyncResult>(checkGuard, coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply)),
     );
   }
 
@@ -51,10 +53,11 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]> {
-    const coordinator = await this.lookup.find(group);
+    const coordinator = await this.lookup.find(group, undefined, leavers.length === 1 ? leavers[0]?.memberId : null);
     if (coordinator === null) return leavers.map(({ memberId }) => unknownMember(memberId));
     const leave = (leaver: Leaver, nowMs: number) => {
       try {
+        this.lookup.checkLeaver(coordinator, leaver);
         if (coordinator.protocolOf(leaver) === "consumer") coordinator.membership.leave(identify(coordinator.membership, leaver), nowMs);
         else coordinator.classic.leave(leaver, nowMs);
         return null;
@@ -67,7 +70,9 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async commit(group: string, changes: OffsetChanges, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
-    const coordinator = await (claim.generation < 0 ? this.lookup.create(group, changes) : this.lookup.find(group, changes));
+    const coordinator = await (claim.generation < 0
+      ? this.lookup.create(group, changes)
+      : this.lookup.find(group, changes, claim.memberId));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     return coordinator.respond((nowMs) => {
       if (claim.generation < 0) coordinator.checkNoMembers("http");
@@ -111,19 +116,16 @@ export class ClassicGroups implements ClassicGroupService {
         return entry !== null && subscribed.has(sourceName(view, entry));
       };
       const kept = new Set(streamIds.filter(isSubscribed));
-      // The group must forget these names too. Otherwise it would still count as their reader, and a queue would keep records for it.
       const entries = streamIds.flatMap((streamId) => liveEntry(view, streamId) ?? []);
       const names = new Set(entries.map((entry) => sourceName(view, entry)));
-      coordinator.former.forget(names);
-      coordinator.changeOffsets({ offsets: [], deletedOffsets: streamIds.filter((streamId) => !kept.has(streamId)) });
-      const side = coordinator.protocol === "classic" ? coordinator.classic : coordinator.membership;
-      side.forgetNames(names);
+      const deleted = streamIds.filter((streamId) => !kept.has(streamId));
+      coordinator.forget(names, deleted);
       return kept;
     });
   }
 
-  async summary(group: string): Promise<GroupSummary | null> {
-    const coordinator = await this.lookup.find(group);
+  async summary(group: string, memberId?: string): Promise<GroupSummary | null> {
+    const coordinator = await this.lookup.find(group, undefined, memberId);
     return coordinator?.respond(() => summarize(coordinator)) ?? null;
   }
 }
@@ -137,27 +139,15 @@ function committedOffsets({ offsets }: Coordinator, streamIds: readonly number[]
   return found;
 }
 
-/**
- * Starts a request that the membership may answer later, and holds that answer until the state behind it is durable. The guard sees the
- * group as it is when the answer is made, because a member whose metadata is in the answer may leave before that is sent.
- */
+/** Starts a request that the membership may answer later, and holds that answer until the state behind it is durable. */
 async function awaitReply<Result>(
-  lookup: GroupLookup,
+  checkGuard: () => void,
   coordinator: Coordinator,
   signal: AbortSignal,
   start: (nowMs: number, reply: Reply<Result>) => void,
   abandon?: (reply: Reply<Result>) => void,
 ): Promise<Result> {
-  const { promise, resolve } = Promise.withResolvers<Result | PicoError | null>();
-  const reply: Reply<Result> = (answer) => {
-    try {
-      if (!(answer instanceof PicoError)) lookup.checkGuard(coordinator);
-      resolve(answer);
-    } catch (error) {
-      if (!isPicoError(error)) throw error;
-      resolve(error);
-    }
-  };
+  const { promise, resolve: reply } = Promise.withResolvers<Result | PicoError | null>();
   // A join or a sync may write the whole group. So it waits for room before it is applied, while it still takes little memory.
   const { log, ended } = coordinator;
   for (let room = log.roomForChange; room === "soon" && !ended.aborted && !signal.aborted; ) {
@@ -165,10 +155,10 @@ async function awaitReply<Result>(
     room = log.roomForChange;
     if (signal.aborted) throw unavailable("the request was interrupted");
     if (room === "none") throw unavailable("the upload backlog is full, and no upload completes", { details: { subcode: "overloaded" } });
-    lookup.checkGuard(coordinator);
+    checkGuard();
   }
   await coordinator.change((nowMs) => start(nowMs, reply));
-  const interrupt = () => resolve(null);
+  const interrupt = () => reply(null);
   if (signal.aborted) interrupt();
   signal.addEventListener("abort", interrupt, { once: true });
   const outcome = await promise;

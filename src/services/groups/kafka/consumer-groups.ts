@@ -24,7 +24,7 @@ export class ConsumerGroups implements ConsumerGroupService {
     const matches = pattern === "" || epoch < 0 ? [] : await request.match(pattern);
     const coordinator = known ?? (await this.lookup.create(group));
     if (isJoin && coordinator.hasMembersBesides("consumer")) await coordinator.prepareMixedJoin("consumer", request.instanceId);
-    this.lookup.checkGuard(coordinator);
+    this.lookup.checkGuard(coordinator, memberId);
     return coordinator.respond((nowMs) => {
       if (epoch < 0) return leave(coordinator, request, nowMs);
       const { membership } = coordinator;

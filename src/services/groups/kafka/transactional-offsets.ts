@@ -31,7 +31,7 @@ export class TransactionalOffsets implements TransactionalOffsetService {
   constructor(private readonly lookup: GroupLookup) {}
 
   async stage(group: string, { enlist, ...commit }: StagedOffsets, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
-    const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group));
+    const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group, undefined, claim.memberId));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     using watch = coordinator.pending.watch(commit.producerId);
     const number = await enlist();

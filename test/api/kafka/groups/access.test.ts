@@ -1,11 +1,12 @@
 /** Tokens and Kafka groups. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { decodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { AUTH, issue, ok, ROOT } from "../../../services/auth/secure-cluster.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
-import { ConsumerClient } from "./consumer-client.ts";
-import { GroupClient } from "./group-client.ts";
+import { ConsumerClient, settle } from "./consumer-client.ts";
+import { errorName, GroupClient, subscriptionTo } from "./group-client.ts";
 
 setDefaultTimeout(120_000);
 
@@ -32,6 +33,13 @@ async function clientWith(scope: ScopeInput, group: string, topic: string): Prom
 }
 
 const under = (prefix: string): ScopeInput => ({ streams: [{ prefix }] });
+const topicsOf = ({ metadata }: { readonly metadata: Uint8Array }) =>
+  decodeConsumerMessage("ConsumerProtocolSubscription", metadata).topics;
+const offering = (...topics: string[]) => ({ protocols: [{ name: "range", metadata: subscriptionTo(...topics) }] });
+
+async function consumerOf(scope: ScopeInput, group: string): Promise<ConsumerClient> {
+  return new ConsumerClient((await clientWith(scope, group, "")).connection, group, "acme.orders");
+}
 
 test("a token without read can use no group", async () => {
   const client = await clientWith({ ...under("/"), ops: ["append"] }, "g", "acme.orders");
@@ -40,12 +48,13 @@ test("a token without read can use no group", async () => {
 
 test("a token must cover the topics that it names, and a group whose name is a path", async () => {
   const client = await clientWith(under("/acme/"), "named", "other.orders");
-  expect([(await client.join()).error, (await client.describe()).groupState]).toEqual([DENIED, "Dead"]);
   expect([await client.commit({ 0: 1 }), await client.offsets([0])]).toEqual(Array(2).fill("TOPIC_AUTHORIZATION_FAILED"));
+  expect((await client.describe()).groupState).toBe("Dead");
+  expect((await client.join()).members.map(topicsOf)).toEqual([[]]);
   expect((await new GroupClient(client.connection, "/other/g", "acme.orders").join()).error).toBe(DENIED);
 });
 
-test("a token cannot use a group that has other topics", async () => {
+test("a token cannot use a group that has only other topics", async () => {
   const member = await (await clientWith(under("/other/"), "taken", "other.orders")).start();
   const client = await clientWith(under("/acme/"), "taken", "acme.orders");
   expect([(await client.join()).error, (await client.describe()).error, await client.commit({ 0: 1 })]).toEqual(Array(3).fill(DENIED));
@@ -108,4 +117,123 @@ test("a token for a prefix lists a group of its topics, whose name has no such p
   await client.commit({ 0: 1 });
   const stranger = await clientWith(under("/other/"), "billing", "other.orders");
   expect([(await client.listed())?.groupState, await stranger.listed()]).toEqual(["Empty", undefined]);
+});
+
+const BOTH = ["acme.orders", "other.orders"];
+
+describe("a consumer of a topic that it reads and one that it only writes", () => {
+  const scope: ScopeInput = { streams: [{ prefix: "/acme/" }, { prefix: "/other/", ops: ["append"] }] };
+  const subscriptionsIn = async (group: string) =>
+    (await ok(ROOT, `${node.http.pico}/_groups/${group}`)).members.map(({ subscription }: { subscription: string[] }) => subscription);
+
+  test("joins with the classic protocol, and its group does not count as a reader of the second", async () => {
+    const client = await clientWith(scope, "mixed-classic", "acme.orders");
+    const joined = await client.join(offering(...BOTH));
+    expect([joined.error, joined.members.map(topicsOf)]).toEqual(["NONE", [BOTH]]);
+    expect([(await client.sync([[client, [0, 1]]])).error, await client.commit({ 0: 1 })]).toEqual(["NONE", "NONE"]);
+    expect(await subscriptionsIn("mixed-classic")).toEqual([["/acme/orders"]]);
+  });
+
+  test("finds its positions in both, and only the Fetch of the second fails", async () => {
+    const writer = await clientWith(scope, "mixed-positions", "other.orders");
+    expect([await writer.offsets([0]), await writer.commit({ 0: 1 })]).toEqual(["other.orders/0=-1:", "TOPIC_AUTHORIZATION_FAILED"]);
+    const topics = BOTH.map((name) => ({ name, partitions: [{ partitionIndex: 0, timestamp: -2 }] }));
+    const listed = await writer.connection.request("ListOffsets", 5, { replicaId: -1, topics });
+    expect(listed.topics.map(({ partitions }) => errorName(partitions[0]?.errorCode))).toEqual(["NONE", "NONE"]);
+    const wanted = BOTH.map((topic) => ({ topic, partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1000 }] }));
+    const { responses } = await writer.connection.request("Fetch", 11, { topics: wanted });
+    const errors = Object.fromEntries(responses.map(({ topic, partitions }) => [topic, errorName(partitions[0]?.errorCode)]));
+    expect(errors).toEqual({ "acme.orders": "NONE", "other.orders": "TOPIC_AUTHORIZATION_FAILED" });
+  });
+
+  test("is assigned both with the consumer protocol, but takes no partition of the second from a member that reads it", async () => {
+    const [writer, reader] = [await consumerOf(scope, "mixed-consumer"), await consumerOf(under("/"), "mixed-consumer")];
+    expect(await writer.enter({ subscribedTopicNames: BOTH })).toBe("NONE");
+    expect(await reader.enter({ subscribedTopicNames: ["other.orders"] })).toBe("NONE");
+    await settle(writer, reader);
+    expect([writer.partitions, reader.partitions]).toEqual([
+      [0, 1, 0, 1],
+      [0, 1],
+    ]);
+    expect((await subscriptionsIn("mixed-consumer")).sort()).toEqual([["/acme/orders"], ["/other/orders"]]);
+    await writer.beat({ subscribedTopicNames: ["acme.orders"] });
+    expect(writer.partitions).toEqual([0, 1]);
+  });
+
+  test("is refused with the consumer protocol if it subscribes only to the second", async () => {
+    const writer = await consumerOf(scope, "mixed-alone");
+    expect(await writer.enter({ subscribedTopicNames: ["other.orders"] })).toBe("TOPIC_AUTHORIZATION_FAILED");
+  });
+});
+
+describe("a group with an old offset in a topic that the token does not cover", () => {
+  async function commitIn(group: string, ...topics: string[]): Promise<void> {
+    const { connection } = await clientWith(under("/"), group, "");
+    for (const topic of topics) await new GroupClient(connection, group, topic).commit({ 0: 1 });
+  }
+
+  test("serves the token's topics with both protocols, and shows and deletes nothing of the other", async () => {
+    await commitIn("old", ...BOTH);
+    const member = await (await clientWith(under("/acme/"), "old", "acme.orders")).start();
+    expect([await member.commit({ 0: 2 }), await member.offsets()]).toEqual(["NONE", "acme.orders/0=2:"]);
+    expect([(await member.describe()).groupState, await member.leave(), await member.delete()]).toEqual(["Stable", "NONE", DENIED]);
+    const consumer = await consumerOf(under("/acme/"), "old");
+    expect([await consumer.enter(), consumer.partitions]).toEqual(["NONE", [0, 1]]);
+  });
+
+  test("is open to a token that covers none of its topics only if that names it exactly", async () => {
+    await commitIn("moved", "other.orders");
+    const joinWith = async (scope: ScopeInput) => (await (await clientWith(scope, "moved", "acme.orders")).join()).error;
+    expect(await joinWith(under("/acme/"))).toBe(DENIED);
+    expect(await joinWith({ ...under("/acme/"), consumerGroups: [{ startsWith: "m" }] })).toBe(DENIED);
+    expect(await joinWith({ ...under("/acme/"), consumerGroups: [{ exact: "moved" }] })).toBe("NONE");
+  });
+});
+
+describe("a member that adds a topic", () => {
+  test("leads a classic group, whose other member goes on", async () => {
+    const narrow = await (await clientWith(under("/acme/"), "added", "acme.orders")).start();
+    const wide = await clientWith(under("/"), "added", "acme.orders");
+    const joining = wide.join(offering(...BOTH));
+    await narrow.awaitHeartbeat("REBALANCE_IN_PROGRESS");
+    const rejoined = await narrow.join();
+    expect([rejoined.error, rejoined.leader]).toEqual(["NONE", (await joining).memberId]);
+    await wide.sync([[narrow, [0]]]);
+    expect([(await narrow.sync()).error, await narrow.commit({ 0: 1 })]).toEqual(["NONE", "NONE"]);
+
+    const named = await clientWith({ ...under("/acme/"), consumerGroups: [{ exact: "added" }] }, "added", "acme.orders");
+    const members = [wide, narrow].map(({ memberId }) => ({ memberId }));
+    const left = await named.connection.request("LeaveGroup", 4, { groupId: "added", members });
+    expect(left.members.map(({ errorCode }) => errorName(errorCode))).toEqual([DENIED, "NONE"]);
+  });
+
+  test("does not show that topic to a leader whose token does not cover it", async () => {
+    const narrow = await clientWith(under("/acme/"), "hidden", "acme.orders");
+    await narrow.join(offering("acme.orders", "acme.own"));
+    await narrow.sync([[narrow, [0]]]);
+    const joining = (await clientWith(under("/"), "hidden", "acme.orders")).join(offering(...BOTH));
+    await narrow.awaitHeartbeat("REBALANCE_IN_PROGRESS");
+    const { members } = await narrow.join(offering("acme.orders", "acme.own"));
+    expect(members.map(topicsOf)).toEqual([["acme.orders", "acme.own"], ["acme.orders"]]);
+    expect([(await joining).error, (await narrow.describe()).error]).toEqual(["NONE", DENIED]);
+    expect((await narrow.sync([[narrow, [0]]])).error).toBe("NONE");
+  });
+
+  test("keeps new members without that topic out, unless their token names the group", async () => {
+    const wide = await consumerOf(under("/"), "added-first");
+    await wide.enter({ subscribedTopicNames: BOTH });
+    const stranger = await consumerOf(under("/acme/"), "added-first");
+    expect([await stranger.enter(), await stranger.commit({ 0: 1 }), await stranger.deleteOffset(0)]).toEqual(Array(3).fill(DENIED));
+    const named = await consumerOf({ ...under("/acme/"), consumerGroups: [{ exact: "added-first" }] }, "added-first");
+    expect(await named.enter()).toBe("NONE");
+  });
+
+  test("does not end the others with the consumer protocol", async () => {
+    const [narrow, wide] = [await consumerOf(under("/acme/"), "added-consumer"), await consumerOf(under("/"), "added-consumer")];
+    expect([await narrow.enter(), await wide.enter({ subscribedTopicNames: BOTH })]).toEqual(["NONE", "NONE"]);
+    await settle(narrow, wide);
+    expect([await narrow.report(), narrow.partitions.length > 0]).toEqual(["NONE", true]);
+    expect(await narrow.commit({ [narrow.partitions[0] ?? 0]: 1 })).toBe("NONE");
+    expect(errorName((await narrow.describeConsumers())?.errorCode)).toBe(DENIED);
+  });
 });
