@@ -86,7 +86,7 @@ describe("a queue", () => {
     await queue.call("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: "600" } });
     expect([await retentionOf("/audited"), await trims()]).toEqual(["600000", true]);
 
-    await new PicoClient({ endpoint: node.pico }).topic("/audited").updateSettings({ retentionMs: 604_800_000 });
+    await new PicoClient({ url: node.pico }).topic("/audited").updateSettings({ retentionMs: 604_800_000 });
     expect(await trims()).toBe(false);
     for (const seconds of ["604800", "60"]) {
       await queue.call("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: seconds } });

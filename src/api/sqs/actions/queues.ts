@@ -1,7 +1,10 @@
 /** The actions that create, describe, change and delete a queue. */
 
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import { actsOfChange } from "../../../services/audit/acts.ts";
+import { streamsOf } from "../../../services/cluster/units.ts";
+import { QUEUE_RETENTION_OPTION, queueRetentionMsOf } from "../../../services/queues/definitions/source-retention.ts";
 import { type ChangeEffects, NO_EFFECTS } from "../../../services/streams/protection.ts";
 import { CHANGE_PERMISSIONS } from "../../../services/streams/settings-rights.ts";
 import { FIFO_SUFFIX, isQueueName } from "../addresses.ts";
@@ -95,16 +98,23 @@ async function reviewRetention({ context }: Call, queue: Queue, seconds: string 
 async function applyRetention({ context: { topics, metadata }, detachedQueues }: Call, queue: Queue): Promise<void> {
   const { source } = queue.settings;
   if (!ownsSource(queue) || !hasAttribute(queue, RETENTION)) return;
-  const retention = { ms: Number(attributeOf(queue, RETENTION)) * 1000 };
-  if ((await topics.lookUp(source)) !== null) {
-    await topics.configure(source, { retention, scaling: {}, partitions: null });
-    return;
-  }
   // A create that was interrupted, or is still running, has not made the stream yet.
-  if (metadata.view.streamByName(source) === null) await detachedQueues.create(queue.storedName, {});
-  const stream = metadata.view.streamByName(source);
-  if (stream === null) throw unavailable(`the stream ${source} of the queue was not found`);
-  if (stream.settings.retention?.ms !== retention.ms) await topics.changeStream(stream.streamId, { kind: "retention", retention });
+  if (streamsOf(metadata.view, source).length === 0) await detachedQueues.create(queue.storedName, {});
+  const [stream] = streamsOf(metadata.view, source);
+  if (stream === undefined) throw unavailable(`the stream ${source} of the queue was not found`);
+  const ms = Number(attributeOf(queue, RETENTION)) * 1000;
+  if (stream.settings.retention?.ms === ms) return;
+  // A node of 0.11.0 would change the retention without the option.
+  const options = { [QUEUE_RETENTION_OPTION]: supports(metadata.view, "queueRecord10") ? ms : null };
+  await topics.setOptions(source, { options, retention: { ms } });
+}
+
+/** Call it before the attribute changes. In a source of 0.11.0, only the attribute tells which retention is the queue's own. */
+async function recordOwnRetention({ context: { topics, metadata } }: Call, { settings, hasCreatedSource }: Queue): Promise<void> {
+  const [stream] = streamsOf(metadata.view, settings.source);
+  if (stream === undefined || !hasCreatedSource || !supports(metadata.view, "queueRecord10")) return;
+  if (stream.settings.options?.[QUEUE_RETENTION_OPTION] !== undefined) return;
+  await topics.setOptions(settings.source, { options: { [QUEUE_RETENTION_OPTION]: queueRetentionMsOf(stream, settings) }, retention: {} });
 }
 
 export const getQueueUrl: Action = async (call) => {
@@ -140,6 +150,7 @@ export const setQueueAttributes: Action = async (call) => {
     call.grant?.requireAll(CHANGE_PERMISSIONS, [{ exact: queue.settings.source }]);
   }
   const effects = await reviewRetention(call, queue, values.get(RETENTION));
+  if (values.has(RETENTION)) await recordOwnRetention(call, queue);
   const changed = await call.queues.update(queue.storedName, settings).finally(() => call.forget(queue));
   if (!values.has(RETENTION)) return null;
   await call.audit(actsOfChange(queue.settings.source, effects), () => applyRetention(call, { ...queue, ...changed }));
