@@ -308,3 +308,9 @@ test.each([
 ])("a search for the summary %j suggests a part that the error has", (query, part) => {
   expect(adviceWithoutMatches(query)).toEndWith(`such as: ${part}`);
 });
+
+test("a job's title has an id that only resembles that of a copy", () => {
+  const headers = [{ name: "pico-message-id", value: "moved-2027-01-09" }];
+  const ofMove = [{ name: "pico-first-message-id", value: "order-1" }];
+  expect([titleOf({ headers }), titleOf({ headers: [...headers, ...ofMove] })]).toEqual(["Job moved-2027-01-09", "Job order-1"]);
+});

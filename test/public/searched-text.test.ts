@@ -51,7 +51,8 @@ test.each([
   [SHA_256, false],
   [`shop ${SHA_256}`, false],
   [tickIdOf(1, 4711, "daily"), false],
-  [formatCopyId(1, 4711, 2), false],
+  [formatCopyId(1, 4711, 1798677346061), false],
+  ["moved-4711-2-3", true],
 ])("whether an order's number finds the id %j is %j", (id, isFound) => {
   expectFound({ id }, "4711", isFound);
 });

@@ -113,6 +113,12 @@ def test_only_a_dead_letter_takes_its_id_from_the_headers_of_one():
     assert sent_id_of({"pico-dead-message-id": "order-1", "pico-dead-queue-id": "4"}) == "order-1"
 
 
+def test_an_id_that_only_resembles_that_of_a_copy_is_the_senders():
+    assert sent_id_of({"pico-message-id": "moved-2027-01-09"}) == "moved-2027-01-09"
+    assert sent_id_of({"pico-message-id": "moved-7-0-1790000000000", "pico-first-ref": "a-0-0-5"}) is None
+    assert sent_id_of({"pico-message-id": "moved-0-1-1790000000000"}) is None
+
+
 @pytest.mark.parametrize(("attempts_max", "fate"), [(2, "may run again"), (1, "may become a dead letter")])
 def test_the_log_of_an_expired_lease_says_what_becomes_of_the_job(attempts_max, fate, caplog):
     leases = Leases()

@@ -31,6 +31,23 @@ test("the children of a moved job are all delivered, each with a first reference
   expect(children[0].headers.map(({ name }) => name)).toEqual([TRACE.name]);
 });
 
+test("an id that only resembles that of a moved job stays the sender's, also through a move", async () => {
+  await using node = await MemoryNode.start();
+  const client = new PicoClient({ url: node.pico });
+  const queue = client.queue("jobs");
+  await client.queue("failed").create();
+  await queue.create({ deadLetters: "/failed" });
+  const id = "moved-2027-01-09";
+  await queue.send("first", { id });
+  await queue.send("duplicate", { headers: [{ name: "pico-message-id", value: id }] });
+  const jobs = await queue.receive({ max: 10 });
+  expect(jobs.map((job) => job.id)).toEqual([id]);
+  await queue.settle({ reject: [{ receipt: jobs[0].receipt }] });
+  await queue.redrive();
+  const [moved] = await queue.receive();
+  expect([moved.id, moved.ref === jobs[0].ref]).toEqual([id, false]);
+});
+
 /** Returns two queues, and the job that the first has received. */
 async function receiveParent(node, options) {
   const client = new PicoClient({ url: node.pico });

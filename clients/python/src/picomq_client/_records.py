@@ -15,6 +15,9 @@ from ._value_types import Body_co, HasBody, returns_body
 
 #: The id that a redrive gives to the job that it moves out of a dead-letter queue.
 COPY_ID = re.compile(r"moved-\d+-\d+-\d+")
+RERUN_ID = re.compile(r"moved-0-\d+-\d{13}")
+#: The headers that a move, a rerun or an SQS move task stores in a copy.
+COPY_HEADERS = ("pico-first-ref", "pico-first-message-id", "pico-rerun", "sqs:id")
 
 
 class Record(HasBody[Body_co]):
@@ -69,9 +72,17 @@ def sent_id_of(headers: dict[str, str | bytes | None]) -> str | None:
     # A job that was sent with the headers of a dead letter may have that letter's id among them, but not the id of its queue.
     is_dead_letter = headers.get("pico-dead-queue-id") is not None
     sent = headers.get("pico-message-id") or (headers.get("pico-dead-message-id") if is_dead_letter else None)
-    if isinstance(sent, str) and COPY_ID.fullmatch(sent):
+    if isinstance(sent, str) and _is_copy_id(sent, headers):
         sent = headers.get("pico-first-message-id")
     return sent if isinstance(sent, str) and sent else None
+
+
+def _is_copy_id(job_id: str, headers: dict[str, str | bytes | None]) -> bool:
+    """Whether a move or a rerun has made the id. Its form is not enough, because a sender may choose one such as `moved-2027-01-09`."""
+    if not COPY_ID.fullmatch(job_id):
+        return False
+    # A rerun that has died has lost its mark.
+    return any(name in headers for name in COPY_HEADERS) or RERUN_ID.fullmatch(job_id) is not None
 
 
 def text_or_bytes(document: Document, name: str) -> str | bytes | None:

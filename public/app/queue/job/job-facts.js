@@ -10,6 +10,7 @@ import { describeChildren } from "../timeline/job-call.js";
 import { describeWait, showDelayReason } from "./job-wait.js";
 import { isRunEndUnknown, runEndOf } from "./run-end.js";
 
+const COPY_HEADERS = ["pico-first-ref", "pico-first-message-id", "pico-rerun", "sqs:id"];
 const PREVIEW_CHARACTERS = 200;
 const NAME_CHARACTERS = 120;
 
@@ -20,7 +21,13 @@ export function headerOf({ headers = [] }, name) {
 /** Returns the id that the sender gave. A job that has been moved or rerun has a generated one, and keeps the sender's in another header. */
 export function idOf(job) {
   const id = job.id ?? headerOf(job, "pico-message-id");
-  return /^moved-\d+-\d+-\d+$/.test(id ?? "") ? headerOf(job, "pico-first-message-id") : id;
+  return isCopyId(id ?? "", job) ? headerOf(job, "pico-first-message-id") : id;
+}
+
+/** The rule of `isCopyId` in `src/wire/jobs.ts`. A sender may choose an id of the same form. */
+function isCopyId(id, { headers = [] }) {
+  if (!/^moved-\d+-\d+-\d+$/.test(id)) return false;
+  return headers.some(({ name }) => COPY_HEADERS.includes(name)) || /^moved-0-\d+-\d{13}$/.test(id);
 }
 
 export function keyOf({ key, key_b64: encoded }) {

@@ -12,7 +12,7 @@ const TRACE_HEADERS = [
 ];
 const GENERATED_IN_BAGGAGE = /(?:^|,)\s*sentry-[^,]*/g;
 const LISTED_CHILD_ID = /^[0-9a-z]{1,7}-\d+-\d+-\d{13} [0-9a-f]{12} (.*) \d+$/s;
-const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13}(?: |-[0-9a-f]{24}$))/;
+const GENERATED_START = /^(?:moved-\d+-\d+-\d{13}$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13}(?: |-[0-9a-f]{24}$))/;
 const EDITED_LETTER_ID = /^dashboard-[0-9a-z]{1,7}-\d+-\d+-\d{13}-\d{13}$/;
 const DIGEST = /^[0-9a-f]{24}$|(?:^| )[0-9a-f]{64}$/;
 const GENERATED_IN_ERROR = /\n(?:[ \t]+at .*|[^@\s]*@.*:\d+$)|\b[0-9a-z]{1,7}-\d+-\d+-\d{13}\b/gm;

@@ -38,7 +38,7 @@ const GENERATED_IN_BAGGAGE = /(?:^|,)\s*sentry-[^,]*/g;
 /** The default id of a child in a list: its parent's reference, its digest, the call's name, and its number among equal children. */
 const LISTED_CHILD_ID = /^[0-9a-z]{1,7}-\d+-\d+-\d{13} [0-9a-f]{12} (.*) \d+$/s;
 /** The generated part of the id of a moved job, a schedule's job, any other child, or a job that has inherited its headers. */
-const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13}(?: |-[0-9a-f]{24}$))/;
+const GENERATED_START = /^(?:moved-\d+-\d+-\d{13}$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13}(?: |-[0-9a-f]{24}$))/;
 /** The id of a dead letter's edited copy: the dead letter's reference, and the time of its death. */
 const EDITED_LETTER_ID = /^dashboard-[0-9a-z]{1,7}-\d+-\d+-\d{13}-\d{13}$/;
 /** An inherited unique name, or the hash of a body with which SQS deduplicates. A sender may also choose an id of these forms. */
