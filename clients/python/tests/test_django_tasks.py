@@ -694,6 +694,17 @@ def test_a_result_follows_a_job_that_redrives_have_moved(pico, name, run):
         assert result.status == status
 
 
+def test_a_move_is_stored_under_the_outputs_of_the_queues_own_source(configure, pico, name, run):
+    pico.queue(f"{name}-failed").create()
+    configure(queue_settings={"source": f"/{name}-source", "dead_letters": f"/{name}-failed"})
+    result = run(fail, "ValueError", times=1)
+    pico.queue(name).redrive()
+    backend.work(until_empty=True)
+    result.refresh()
+    assert result.status == "SUCCESSFUL"
+    assert len(list(pico.stream(f"/{name}-source/output/moved/{result.id}").read())) == 1
+
+
 def test_a_result_follows_a_job_that_has_been_rerun(queue, run):
     result = run(fail, "ValueError", times=1)
     queue.job(result.id).rerun()

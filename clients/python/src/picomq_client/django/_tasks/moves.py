@@ -5,7 +5,6 @@ So each attempt of a moved job appends its reference to a stream that is named a
 
 from __future__ import annotations
 
-from ..._client import Client
 from ..._errors import PicoError
 from ..._log import log
 from ..._paths import REF
@@ -17,7 +16,7 @@ OUTPUT_TTL_SECONDS = 86_400
 
 
 def store_move(queues: TaskQueues, job: Job) -> None:
-    stream = queues.worker_client.stream(_stream_name(job.queue, job.first_ref))
+    stream = queues.worker_client.stream(_stream_name(queues, job.queue, job.first_ref))
     try:
         stream.create(ttl=queues.options.queue_settings.get("output_ttl") or OUTPUT_TTL_SECONDS)
         stream.append(job.ref)
@@ -26,10 +25,10 @@ def store_move(queues: TaskQueues, job: Job) -> None:
         log.warning(text, job.queue, job.first_ref, error, job.ref)
 
 
-def find_move(client: Client, queue: str, first_ref: str) -> str | None:
+def find_move(queues: TaskQueues, queue: str, first_ref: str) -> str | None:
     """Returns the latest reference under which the job has run, or None if it was not moved."""
     try:
-        refs = [record.text for record in client.stream(_stream_name(queue, first_ref)).read()]
+        refs = [record.text for record in queues.client.stream(_stream_name(queues, queue, first_ref)).read()]
     except PicoError as error:
         if error.code not in ("not_found", "permission_denied"):
             raise
@@ -37,6 +36,7 @@ def find_move(client: Client, queue: str, first_ref: str) -> str | None:
     return refs[-1] if refs and REF.fullmatch(refs[-1]) else None
 
 
-def _stream_name(queue: str, first_ref: str) -> str:
+def _stream_name(queues: TaskQueues, queue: str, first_ref: str) -> str:
     """It has the prefix of the outputs, which the token of a waiting sender may read."""
-    return f"{queue}/output/moved/{first_ref}"
+    source = queues.options.queue_settings.get("source") or queue
+    return f"{source}/output/moved/{first_ref}"

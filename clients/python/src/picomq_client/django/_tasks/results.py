@@ -24,7 +24,7 @@ def read_result(queues: TaskQueues, backend: str, result_id: str) -> TaskResult:
         raise _missing(result_id, f"it belongs to no queue that the backend {backend!r} can read")
     job, history = _read_job(queue, result_id)
     status = _conclude(job, history)
-    if status is None and (moved_to := find_move(queues.client, queue.name, result_id)) is not None:
+    if status is None and (moved_to := find_move(queues, queue.name, result_id)) is not None:
         job, history = _read_job(queue, moved_to)
         status = _conclude(job, history)
     if status is None:
