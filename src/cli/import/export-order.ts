@@ -4,7 +4,7 @@
  */
 
 import { type FileSlices, type Sequence, sliceExports } from "./export-slices.ts";
-import { type ExportedSource, type SurveyDeps, type SurveyedFile, surveyFiles } from "./export-survey.ts";
+import { type ExportedSource, identifySource, type SurveyDeps, type SurveyedFile, surveyFiles } from "./export-survey.ts";
 import { KeyLayout, type Placement } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
 import { ReusedPositions } from "./exports/positions.ts";
@@ -49,7 +49,7 @@ export async function inExportOrder(deps: ExportOrderDeps, given: readonly Sourc
   const sources: Source[] = [];
   const exported: ExportedSource[] = [];
   for (const each of given) {
-    const { source, origin } = await deps.earlier.identify(each);
+    const { source, origin } = await identifySource(deps.scanner, each);
     sources.push(source);
     if (origin !== null) exported.push({ source, first: origin });
   }

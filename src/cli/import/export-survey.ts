@@ -3,6 +3,8 @@ import { BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import type { KeyLayout } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
 import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
+import { formatOfName } from "./file-format.ts";
+import { NoExport } from "./input/exported-row.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { OriginColumn, RecordOrigin } from "./input/reader.ts";
 import type { RecordScanner } from "./record-scanner.ts";
@@ -38,6 +40,20 @@ export interface SurveyDeps {
   readonly scanner: RecordScanner;
   /** Reports the share of the files that has been read. */
   readonly onSurveyed: (fraction: number) => void;
+}
+
+/** Returns the source as it must be read, and the origin of its first row if it is an export. Throws `InvalidFile`. */
+export async function identifySource(scanner: RecordScanner, source: Source): Promise<{ source: Source; origin: RecordOrigin | null }> {
+  try {
+    const [first] = await scanner.open(source);
+    return { source, origin: first?.origin ?? null };
+  } catch (error) {
+    if (!(error instanceof InvalidFile)) throw error;
+    if (error.cause instanceof NoExport) return { source: { ...source, isPlain: true }, origin: null };
+    if (formatOfName(source.name) !== "csv") throw error;
+    // The check reports this error too, after its notes on the lines that it has skipped.
+    return { source, origin: null };
+  }
 }
 
 /** Adds all rows to `findings`, and returns the files in the order of their segments. Throws `InvalidFile`. */
@@ -82,7 +98,7 @@ async function surveyFile(
     { advance },
   );
   const { doubtfulCell } = scanner.binaryTextOf(source);
-  if (doubtfulCell !== null && source.isLiteral !== true) {
+  if (doubtfulCell !== null) {
     throw new InvalidFile(
       `${source.name}: the value_binary ${JSON.stringify(doubtfulCell.slice(0, EXCERPT_CHARACTERS))} may be base64 or the bytes themselves; save the rows as Parquet`,
     );

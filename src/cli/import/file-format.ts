@@ -34,11 +34,6 @@ export function formatOfName(path: string): ImportFormat | null {
   return FORMAT_BY_EXTENSION.get(extname(path.replace(COMPRESSION_EXTENSION, "")).toLowerCase()) ?? null;
 }
 
-/** Whether the very end of the name is a format's extension. */
-export function hasFormatExtension(path: string): boolean {
-  return FORMAT_BY_EXTENSION.has(extname(path).toLowerCase());
-}
-
 /** Whether the name is that of a file with rows, as opposed to a note, a script or a backup. */
 export function isDataName(path: string): boolean {
   return DATA_NAME.test(basename(path));

@@ -7,13 +7,18 @@
  * The producer appends the records from `start` to `end`, and only starts once those before are durable. `hash` covers all records up to
  * `end`. `head` and `copy` identify the file: the hash of its first record, and a number that tells such files apart. Numbers are in
  * base 36, so that the id fits one producer slot.
+ *
+ * The digits of `copy` before its last three are the `READER_VERSION` of the file's first import. As a field of its own, the version would
+ * hide the id from 0.11.0, which would then import the file again.
  */
 import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../domain/import-producer.ts";
+import { READER_VERSION } from "./input/reader-version.ts";
 import type { CheckedFile, Part } from "./part.ts";
 
 const HEAD_DIGITS = 8;
 /** 96 bits. */
 const HASH_DIGITS = 24;
+const COPIES_PER_VERSION = 36 ** 3;
 const NUMBER = "([0-9a-z]+)";
 const ID = new RegExp(`^${IMPORT_PRODUCER_PREFIX}([0-9a-f]+)\\.${NUMBER}\\.${NUMBER}\\.${NUMBER}\\.([0-9a-f]+)$`);
 
@@ -73,11 +78,22 @@ export class FileParts {
     return this.#rangesOf(head).some(({ copy }) => !claimed.has(copy));
   }
 
+  /** Returns the oldest reader version among the imported files that `match` did not find. A `head` limits that to those with this first record. */
+  oldestUnmatched(head?: string): number {
+    const ranges = head === undefined ? [...this.#rangesByHead.values()].flat() : this.#rangesOf(head);
+    return oldestVersionOf(ranges.filter((range) => this.#claimed.get(range.head)?.has(range.copy) !== true));
+  }
+
+  /** Returns the oldest reader version that may have imported more of the range's file. */
+  oldestAfter({ head, copy, end }: FileRange): number {
+    return oldestVersionOf(this.#rangesOf(head).filter((range) => range.copy === copy && range.end > end));
+  }
+
   /** Returns a copy number that no other file has. */
   newCopy(head: string): number {
     const claimed = this.#claimedOf(head);
     const stored = new Set(this.#rangesOf(head).map(({ copy }) => copy));
-    let copy = 0;
+    let copy = READER_VERSION * COPIES_PER_VERSION;
     while (claimed.has(copy) || stored.has(copy)) copy++;
     claimed.add(copy);
     return copy;
@@ -100,6 +116,11 @@ export function filePart({ source, head, hashes, digests, blocks }: CheckedFile,
   const hash = hashes.get(end) ?? "";
   const fields = [head.slice(0, HEAD_DIGITS), ...[copy, start, end].map((number) => number.toString(36)), hash.slice(0, HASH_DIGITS)];
   return { producerId: `${IMPORT_PRODUCER_PREFIX}${fields.join(".")}`, sources: [source], start, end, hash, digests, blocks };
+}
+
+/** Returns infinity if there are no ranges. */
+function oldestVersionOf(ranges: readonly FileRange[]): number {
+  return ranges.reduce((oldest, { copy }) => Math.min(oldest, Math.floor(copy / COPIES_PER_VERSION)), Number.POSITIVE_INFINITY);
 }
 
 function parseId(id: string): FileRange | null {

@@ -19,11 +19,11 @@ import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { BatchSpool, spoolBytesFor } from "./batch-spool.ts";
-import { EarlierImports } from "./earlier-imports.ts";
 import { inExportOrder } from "./export-order.ts";
 import { PLACEMENTS } from "./exports/key-layout.ts";
 import { RowSorter } from "./exports/row-sorter.ts";
 import { readHistory } from "./import-history.ts";
+import { ImportedSources } from "./imported-sources.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import { IMPORT_FORMATS, QUOTINGS, type ReadOptions } from "./input/reader.ts";
 import { RecordScanner } from "./record-scanner.ts";
@@ -48,6 +48,7 @@ export const IMPORT_COMMAND: CommandDetails = {
     defineCallFlag("--format", IMPORT_FORMATS.join("|"), "format of the files", "by their names"),
     ENCODING_FLAG,
     defineCallFlag("--label", "TEXT", "makes this a separate import, to append the same records again", null),
+    defineCallFlag("--accept-duplicates", null, "append a file even if the stream cannot tell whether it has that file already", null),
     defineCallFlag("--file-order", null, "append exported rows as they are in the files, and not as they were stored", null),
     defineCallFlag(
       "--placement",
@@ -98,7 +99,8 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
     await sleep(self.clock, REPEAT_PAUSE_SECONDS * 1000, signal);
     signal.throwIfAborted();
   };
-  const run = new ImportRun({ scanner, spool, topic, partitions, progress, note, beforeRepeat, signal });
+  const acceptsDuplicates = values.isOn("--accept-duplicates");
+  const run = new ImportRun({ scanner, spool, topic, partitions, progress, note, beforeRepeat, acceptsDuplicates, signal });
   try {
     const transport = new Transport(toClientOptions(settings, notice), picoError);
     const files = await checkTableFiles(found, { clock: self.clock, signal, note });
@@ -106,7 +108,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
     using sorter = new RowSorter();
     const onSurveyed = (fraction: number): void => progress.show(() => `reading   ${bar(fraction)}`);
     const onSorted = (count: number): void => progress.show(() => `sorting   ${formatCount(count, "record")}`);
-    const deps = { scanner, sorter, earlier: new EarlierImports(scanner, history), note, onSurveyed, onSorted };
+    const deps = { scanner, sorter, imported: new ImportedSources(scanner, history), note, onSurveyed, onSorted };
     const order = { partitions, isFileOrder: values.isOn("--file-order"), hasNewKeys: options.keyColumn !== null, placement };
     await run.run(await inExportOrder(deps, files, order), history, self.clock.nowMs());
   } catch (error) {

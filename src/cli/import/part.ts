@@ -1,4 +1,5 @@
 import type { Block } from "./batch-spool.ts";
+import type { ReaderChange } from "./input/reader-version.ts";
 import type { Source } from "./sources.ts";
 
 /** Consecutive records that one producer appends. Its batches are those of all records of `sources`, cut at `start` and `end`. */
@@ -23,6 +24,8 @@ export interface CheckedFile {
   readonly head: string;
   /** The hashes of the first so many records: of all, up to the end of each slice, and of as many as an earlier import had. */
   readonly hashes: ReadonlyMap<number, string>;
+  /** The changes that affect the file, each with the index of the first record that it may affect. */
+  readonly changes: ReadonlyMap<ReaderChange, number>;
   readonly digests: readonly string[];
   readonly blocks: readonly Block[] | null;
 }

@@ -6,13 +6,14 @@
  */
 import { BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import type { EarlierImports } from "./earlier-imports.ts";
 import type { SurveyedFile } from "./export-survey.ts";
 import { bySegment, byTime, type StartTimes, withCorrectedTime } from "./exports/origin-order.ts";
 import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
 import type { RowSorter, Run, SortedRow } from "./exports/row-sorter.ts";
+import type { ImportedSources } from "./imported-sources.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { FileRow, RecordOrigin } from "./input/reader.ts";
+import type { ReaderChange } from "./input/reader-version.ts";
 import type { RecordScanner } from "./record-scanner.ts";
 import type { Source } from "./sources.ts";
 
@@ -22,7 +23,7 @@ const UNSORTED_NOTE =
 export interface SortDeps {
   readonly scanner: RecordScanner;
   readonly sorter: RowSorter;
-  readonly earlier: EarlierImports;
+  readonly imported: ImportedSources;
   readonly note: (text: string) => void;
   /** Reports the number of rows that have been read for one sort. */
   readonly onSorted: (count: number) => void;
@@ -37,6 +38,8 @@ export interface Times {
 interface SortedFile {
   readonly source: Source;
   readonly runs: readonly Run[];
+  /** The sorter does not keep those of the rows. */
+  readonly changes: ReadonlySet<ReaderChange>;
 }
 
 interface SortedSource extends Source {
@@ -68,21 +71,21 @@ export function groupByOverlap(files: readonly SurveyedFile[], startTimes: Start
 
 /** Returns the sources that replace one group, in their order. Throws `InvalidFile`. */
 export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], { startTimes, reuse }: Times): Promise<Source[]> {
-  const { sorter, earlier, note } = deps;
+  const { sorter, imported, note } = deps;
   const [only] = files;
   if (files.length === 1 && only?.isSorted === true && startTimes.size === 0) return [only.source];
   const known: Source[] = [];
   const added: SortedFile[] = [];
   for (const { source, isSorted } of files) {
-    if (await earlier.has(source)) {
+    if (await imported.has(source)) {
       known.push(source);
       if (!isSorted) note(`${source.name}: ${UNSORTED_NOTE}`);
       continue;
     }
-    const file = { source, runs: await writeRuns(deps, source, startTimes) };
+    const file = await writeRuns(deps, source, startTimes);
     const alone = sortedSource(sorter, file);
     if (!isSorted && !reuse.isFound) await checkSortedTimes(deps, alone);
-    if (files.length > 1 && (await earlier.has(alone))) known.push(alone);
+    if (files.length > 1 && (await imported.has(alone))) known.push(alone);
     else added.push(file);
   }
   const [first, ...others] = added;
@@ -95,8 +98,8 @@ export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], 
 }
 
 /** Throws `InvalidFile`, unless an earlier import has begun with the file as it is. */
-export async function rejectContradiction({ earlier }: SortDeps, source: Source, contradiction: Contradiction | null): Promise<void> {
-  if (contradiction === null || (await earlier.has(source))) return;
+export async function rejectContradiction({ imported }: SortDeps, source: Source, contradiction: Contradiction | null): Promise<void> {
+  if (contradiction === null || (await imported.has(source))) return;
   const { segment, lowerSeq, higherSeq } = contradiction;
   throw new InvalidFile(
     `${source.name}: the order of its records is unknown, because in segment ${segment}, seq ${higherSeq} has an earlier timestamp than ` +
@@ -120,7 +123,7 @@ async function checkSortedTimes(deps: SortDeps, sorted: SortedSource): Promise<v
 /** A table moves its rows to other files, so only all of them together can be recognised. Throws `InvalidFile`. */
 export async function sortTable(deps: SortDeps, files: readonly SurveyedFile[], startTimes: StartTimes): Promise<Source[]> {
   const sortedFiles: SortedFile[] = [];
-  for (const { source } of files) sortedFiles.push({ source, runs: await writeRuns(deps, source, startTimes) });
+  for (const { source } of files) sortedFiles.push(await writeRuns(deps, source, startTimes));
   const [first, ...others] = sortedFiles;
   if (first === undefined) return [];
   const all = sortedSource(deps.sorter, first, others);
@@ -130,10 +133,10 @@ export async function sortTable(deps: SortDeps, files: readonly SurveyedFile[], 
 }
 
 /** The stream knows files that were sorted together only as a whole, so it could not tell which rows of a changed set it has. */
-async function checkUnchanged({ sorter, earlier }: SortDeps, sorted: Source, files: readonly SortedFile[]): Promise<void> {
-  if (await earlier.has(sorted)) return;
+async function checkUnchanged({ sorter, imported }: SortDeps, sorted: Source, files: readonly SortedFile[]): Promise<void> {
+  if (await imported.has(sorted)) return;
   for (const file of files) {
-    if (!(await earlier.hasFirstRecord(sortedSource(sorter, file)))) continue;
+    if (!(await imported.hasFirstRecord(sortedSource(sorter, file)))) continue;
     throw new InvalidFile(
       `${file.source.name}: was imported before together with other rows, so some rows would be in the stream twice; ` +
         "save only the new rows to a file and import that, or add --label TEXT to append all",
@@ -141,23 +144,26 @@ async function checkUnchanged({ sorter, earlier }: SortDeps, sorted: Source, fil
   }
 }
 
-async function writeRuns({ scanner, sorter, onSorted }: SortDeps, source: Source, startTimes: StartTimes): Promise<Run[]> {
+async function writeRuns({ scanner, sorter, onSorted }: SortDeps, source: Source, startTimes: StartTimes): Promise<SortedFile> {
+  const changes = new Set<ReaderChange>();
   let count = 0;
   await scanner.scan(source, (row) => {
     if (row.origin !== undefined) sorter.add(row, withCorrectedTime(row.origin, startTimes));
+    if (row.change !== undefined) changes.add(row.change);
     count += 1;
     if (count % BATCH_RECORDS_MAX !== 0) return false;
     onSorted(count);
     return true;
   });
-  return sorter.finish();
+  return { source, runs: sorter.finish(), changes };
 }
 
 function sortedSource(sorter: RowSorter, first: SortedFile, others: readonly SortedFile[] = []): SortedSource {
   const { source } = first;
   const name = others.length === 0 ? source.name : `${source.name} and ${formatCount(others.length, "other file")}`;
   const runs = [first, ...others].flatMap((file) => file.runs);
-  return { ...source, name, readSorted: () => sorter.merge(runs) };
+  const changes = [first, ...others].flatMap((file) => [...file.changes]);
+  return { ...source, name, changes, readSorted: () => sorter.merge(runs) };
 }
 
 /** After a table has merged a day's files, those that it has replaced stay for hours. */

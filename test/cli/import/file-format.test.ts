@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { formatOfName, hasFormatExtension, isDataName } from "../../../src/cli/import/file-format.ts";
+import { formatOfName, isDataName } from "../../../src/cli/import/file-format.ts";
 
 test.each([
   ["orders.parquet", "parquet"],
@@ -11,10 +11,6 @@ test.each([
   ["exports.csv/orders", null],
 ] as const)("the name %s gives the format %s", (path, format) => {
   expect(formatOfName(path)).toBe(format);
-});
-
-test("a compressed file's name does not end in a format's extension", () => {
-  expect(["orders.csv", "orders.csv.gz"].map(hasFormatExtension)).toEqual([true, false]);
 });
 
 test("archives and the parts of Spark and Hive count as data, but notes and backups do not", () => {

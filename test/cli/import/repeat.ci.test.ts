@@ -7,7 +7,7 @@ import { inLongRun } from "../../support/long-run.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);
-const { client, pathOf, recordsOf, succeed, url, write } = useFileCommands();
+const { client, pathOf, pico, recordsOf, succeed, url, write } = useFileCommands();
 
 const STREAM = ["stream", "--partitions 1"];
 const PARTITIONED = ["partitioned", "--partitions 3"];
@@ -113,17 +113,19 @@ describe("an import that an earlier version began", () => {
   test.each([ELASTIC, ...inLongRun(STREAM, PARTITIONED)])("is finished together with the files that it lacked: %s", async (kind, shape) => {
     const name = `begun-${kind}`;
     await begin(name, shape, DIRECTORY_ID);
-    write(`${name}/region=eu/skipped.jsonl.gz`, Bun.gzipSync(linesOf(["zipped"])));
     write(`${name}/region=eu/new.jsonl`, linesOf(["zz"]));
     const later = new Date(Date.now() + 60_000);
     utimesSync(pathOf(`${name}/region=eu/new.jsonl`), later, later);
-    for (const count of [2002, 0]) expect((await succeed(`import /${name} ${name} -k id`)).errors).toEndWith(`appended=${count}\n`);
-    expect(await idsOf(`/${name}`)).toEqual([...ALL_IDS, "zipped", "zz"]);
+    for (const count of [2001, 0]) expect((await succeed(`import /${name} ${name} -k id`)).errors).toEndWith(`appended=${count}\n`);
+    expect(await idsOf(`/${name}`)).toEqual([...ALL_IDS, "zz"]);
   });
 
-  test("without the columns in the path is finished without them", async () => {
+  test("without the columns in the path stops a later run, until duplicates are accepted", async () => {
     await begin("bare", "--partitions 3", FILES_ID);
-    expect((await succeed("import /bare bare/*/*.jsonl -k id")).errors).toMatch(/without the columns in the path.*appended=2000\n$/s);
-    expect((await bodiesOf("/bare")).sort()).toEqual(ALL_IDS.map((id) => `{"id":"${id}"}`));
+    const line = "import /bare bare/*/*.jsonl -k id";
+    const errors = expect.stringMatching(/eu.part.jsonl: cannot tell whether.*us.part.jsonl.*--accept-duplicates.*nothing was appended/);
+    expect(await pico(line)).toMatchObject({ exitCode: 1, errors });
+    expect((await succeed(`${line} --accept-duplicates`)).errors).toEndWith("appended=12000\n");
+    expect((await succeed(line)).errors).toEndWith("appended=0\n");
   });
 });

@@ -15,7 +15,7 @@ const CHANGED_BODY = /^\{'[^']*': .*\}$|^b'.*'$/s;
 
 /** Returns null unless the header is that of an export. Throws `InvalidFile`, and so does the returned function. */
 export function exportedCsvReader(header: readonly string[], dialect: CsvDialect, context: ReadContext): ((row: CsvRow) => FileRow) | null {
-  if (context.isLiteral) return null;
+  if (context.isPlain) return null;
   // Some databases write names in upper case, and pandas adds an index without a name.
   const names = header.map((name) => name.toLowerCase());
   const nameOf = findExportNames(names.filter(Boolean), "the file");

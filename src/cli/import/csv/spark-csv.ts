@@ -12,8 +12,8 @@ import { csvRows } from "./csv-rows.ts";
 /** The UUID is the same for all files of one write. */
 const SPARK_NAME = /^part-\d+-(?:tid-\d+-)?([\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12})/;
 
-function sparkJobOf({ name, isLegacy }: ReadContext): string | undefined {
-  return isLegacy ? undefined : SPARK_NAME.exec(basename(name))?.[1];
+function sparkJobOf({ name }: ReadContext): string | undefined {
+  return SPARK_NAME.exec(basename(name))?.[1];
 }
 
 export function isSparkFile(context: ReadContext): boolean {

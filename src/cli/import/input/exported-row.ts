@@ -8,6 +8,7 @@ import { isObject } from "../../../lib/encoding/json-value.ts";
 import { decodeBase64, toExportedTimeMs } from "./converted-cells.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import { type FileRow, type ImportFormat, ORIGIN_COLUMNS, type ReadContext, type RecordOrigin, type RowPosition } from "./reader.ts";
+import { READER_CHANGES } from "./reader-version.ts";
 
 /** What a query must select at least. Some programs cannot write lists or binary data as CSV. */
 const ESSENTIAL_COLUMNS = [...ORIGIN_COLUMNS, "key", "value"] as const;
@@ -33,12 +34,12 @@ type CellOf = (column: Column) => Cell;
 export type NameOf = (column: Column) => string;
 
 /** Returns null unless these are the columns of an export. Throws if it has further columns, whose values an import would lose. */
-export function findExportNames(columns: readonly string[], subject: string, isLiteral = false): NameOf | null {
+export function findExportNames(columns: readonly string[], subject: string): NameOf | null {
   const prefixed = prefixedAmong(columns);
   const nameOf: NameOf = (column) => exportedName(column, prefixed);
   const has = (column: Column): boolean => columns.includes(nameOf(column));
   const isComplete = RECORD_COLUMNS.every(has);
-  if (!isComplete && (isLiteral || !ESSENTIAL_COLUMNS.every(has))) return null;
+  if (!isComplete && !ESSENTIAL_COLUMNS.every(has)) return null;
   const known = STANDARD_NAMES.map((name) => exportedName(name, prefixed));
   const extra = columns.find((column) => !known.includes(column));
   if (extra === undefined) return nameOf;
@@ -54,7 +55,7 @@ export function noteUnrecognisedExport(columns: readonly string[], context: Read
   const isSelection =
     columns.every((column) => STANDARD_NAMES.some((name) => name === column)) &&
     OPTIONAL_COLUMNS.some((column) => columns.includes(column));
-  if (context.isLiteral || !(hasPositions || isSelection)) return;
+  if (context.isPlain || !(hasPositions || isSelection)) return;
   context.note(
     "has some columns of an export, but counts as plain rows, which become JSON objects in the order of the file; " +
       "to restore the records and their order, save all columns of the export, and no others",
@@ -67,7 +68,7 @@ export class ExportedRows {
   #lacksColumns: boolean | null = null;
 
   constructor(
-    private readonly context: Pick<ReadContext, "isLiteral" | "pathSegment" | "binaryText" | "note">,
+    private readonly context: Pick<ReadContext, "pathSegment" | "binaryText" | "note">,
     private readonly format: ImportFormat,
   ) {}
 
@@ -97,7 +98,7 @@ export class ExportedRows {
     if (cellOf("payload_key") !== "null") {
       throw invalidRow(position, "refers to a payload, which is not in the file; remove the rows whose payload_key is not null");
     }
-    const isSqlText = !this.context.isLiteral && (this.format === "csv" || isSqlTime(cellOf("timestamp")));
+    const isSqlText = this.format === "csv" || isSqlTime(cellOf("timestamp"));
     const binary = (column: string, value: unknown): Uint8Array | null => this.#binary(value, isSqlText, column, position);
     const header = (item: unknown): RecordHeader => {
       const { name, value = null, value_binary: bytes } = isObject(item) ? item : {};
@@ -119,7 +120,7 @@ export class ExportedRows {
       unit: position.unit,
       number: position.number,
       origin,
-      isConverted: isSqlText || this.#lacksColumns === true,
+      change: isSqlText || this.#lacksColumns === true ? READER_CHANGES.convertedExport : undefined,
       key: binary("key_binary", parsed(cellOf("key_binary"))) ?? typedBytes(cellOf("key")),
       headers: headers.map(header),
       body: binary("value_binary", parsed(cellOf("value_binary"))) ?? blobValue() ?? typedBytes(value),

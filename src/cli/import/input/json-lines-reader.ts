@@ -15,10 +15,10 @@ import { textLines } from "./text-lines.ts";
 
 export function* readJsonLines(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
   const exportedRows = new ExportedRows(context, "jsonl");
-  let isExported: boolean | null = null;
+  let isExported: boolean | null = context.isPlain ? false : null;
   for (const { bytes, unit, number } of tableRowsOrValues(file, context)) {
     const members: ReadonlyMap<string, string> | null = isExported === false ? null : membersOf(utf8Decoder.decode(bytes));
-    const nameOf: NameOf | null = members && findExportNames([...members.keys()], `${unit} ${number}`, context.isLiteral);
+    const nameOf: NameOf | null = members && findExportNames([...members.keys()], `${unit} ${number}`);
     if (members !== null && nameOf !== null) {
       isExported = true;
       yield exportedRows.read((column) => members.get(nameOf(column)), { unit, number });
