@@ -35,6 +35,11 @@ export class InputLines {
     return this.#number;
   }
 
+  /** The ending of the line that was yielded last, if that had one. */
+  get ending(): string {
+    return this.#splitter.endedWithReturn ? "\r\n" : "\n";
+  }
+
   /** Yields the lines that end in `chunk`, which may share its memory. An empty chunk ends the input. Throws `InvalidInput`. */
   *split(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
     const isEnd = chunk.length === 0;

@@ -9,6 +9,8 @@ export class LineTooLong extends Error {
 }
 
 export class LineSplitter {
+  /** Whether the line that `split` has yielded last ended with `\r\n`. */
+  endedWithReturn = false;
   readonly #bytesMax: number;
   /** The chunks of the unfinished line. */
   #parts: Uint8Array[] = [];
@@ -24,7 +26,8 @@ export class LineSplitter {
     for (let end = chunk.indexOf(LINE_FEED); end >= 0; end = chunk.indexOf(LINE_FEED, from)) {
       const line = this.#finish(chunk.subarray(from, end));
       from = end + 1;
-      yield line.at(-1) === CARRIAGE_RETURN ? line.subarray(0, -1) : line;
+      this.endedWithReturn = line.at(-1) === CARRIAGE_RETURN;
+      yield this.endedWithReturn ? line.subarray(0, -1) : line;
     }
     if (from < chunk.length) this.#keep(new Uint8Array(chunk.subarray(from)));
   }

@@ -8,6 +8,7 @@ import { type ExportedSource, identifySource, type SurveyDeps, type SurveyedFile
 import { KeyLayout, type Placement } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
 import { ReusedPositions } from "./exports/positions.ts";
+import { mayAnyOverlap, mayOverlap } from "./exports/repeated-rows.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import { areAsExported, groupByOverlap, rejectContradiction, type SortDeps, sortGroup, sortTable, type Times } from "./sorted-sources.ts";
 import { invalidOperand, isInOwnTable, ownTableOf, type Source, streamDirectoryOf } from "./sources.ts";
@@ -146,18 +147,30 @@ function hasKnownOrder(files: readonly SurveyedFile[], layout: KeyLayout): boole
 /** Each table is sorted by itself, because equal positions only mean the same record within one stream. */
 async function orderFiles(deps: SortDeps, files: readonly SurveyedFile[], times: Times): Promise<Sequence[]> {
   const byAge = files.toSorted((left, right) => byTime(left.oldest, right.oldest));
+  const tables = await findTables(deps, byAge);
   const sequences: Sequence[] = [];
-  for (const [table, each] of Map.groupBy(byAge, ({ source }) => ownTableOf(source))) {
+  for (const [table, each] of Map.groupBy(byAge, (file) => tables.get(file) ?? null)) {
     if (table === null) sequences.push(...(await orderPlainFiles(deps, each, times)));
     else sequences.push({ sources: await sortTable(deps, each, times.startTimes) });
   }
   return sequences;
 }
 
+/** Returns the table with which each file is sorted. A new plain file joins a table whose records it may repeat. */
+async function findTables({ imported }: SortDeps, files: readonly SurveyedFile[]): Promise<Map<SurveyedFile, string | null>> {
+  const tables = new Map(files.map((file) => [file, ownTableOf(file.source)]));
+  const tableFiles = files.filter((file) => tables.get(file) !== null);
+  for (const file of files.filter((each) => tables.get(each) === null)) {
+    const overlapping = tableFiles.find((other) => mayOverlap(file, other));
+    if (overlapping !== undefined && !(await imported.has(file.source))) tables.set(file, ownTableOf(overlapping.source));
+  }
+  return tables;
+}
+
 /** The oldest file must come first. Directories only count as separate streams if their positions show that. */
 async function orderPlainFiles(deps: SortDeps, files: readonly SurveyedFile[], times: Times): Promise<Sequence[]> {
   const streams = times.reuse.isFound ? [...Map.groupBy(files, ({ source }) => streamDirectoryOf(source)).values()] : [files];
-  if (streams.every(areAsExported)) return streams.map(segmentBySegment);
+  if (streams.every(areAsExported) && !mayAnyOverlap(files)) return streams.map(segmentBySegment);
   const sequences: Sequence[] = [];
   for (const group of groupByOverlap(files, times.startTimes)) {
     sequences.push(areAsExported(group) ? segmentBySegment(group) : { sources: await sortGroup(deps, group, times) });

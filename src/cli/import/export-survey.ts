@@ -3,6 +3,7 @@ import { BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import type { KeyLayout } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
 import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
+import { hasPositions } from "./exports/repeated-rows.ts";
 import { formatOfName } from "./file-format.ts";
 import { NoExport } from "./input/exported-row.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
@@ -23,6 +24,8 @@ export interface SurveyedFile extends ExportedSource {
   readonly newest: RecordOrigin;
   /** Whether the rows are in the order of their times. */
   readonly isSorted: boolean;
+  /** Whether a row has the position and the time of the newest before it. A sorted file has no other repeats. */
+  readonly hasRepeats: boolean;
   readonly hasOneSegment: boolean;
   /** The columns that any row lacks. */
   readonly missing: ReadonlySet<OriginColumn>;
@@ -71,7 +74,16 @@ async function surveyFile(
   { layout, reuse }: Findings,
   onProgress: (share: number) => void,
 ): Promise<SurveyedFile> {
-  const file = { source, first, oldest: first, newest: first, isSorted: true, hasOneSegment: true, missing: new Set<OriginColumn>() };
+  const file = {
+    source,
+    first,
+    oldest: first,
+    newest: first,
+    isSorted: true,
+    hasRepeats: false,
+    hasOneSegment: true,
+    missing: new Set<OriginColumn>(),
+  };
   const finder = new ContradictionFinder();
   let count = 0;
   let share = 0;
@@ -87,6 +99,7 @@ async function surveyFile(
       finder.add(origin);
       for (const column of origin.missing ?? []) file.missing.add(column);
       file.hasOneSegment &&= origin.segment === first.segment;
+      file.hasRepeats ||= count > 0 && byTime(origin, file.newest) === 0 && hasPositions(file);
       if (byTime(origin, file.newest) >= 0) file.newest = origin;
       else file.isSorted = false;
       if (byTime(origin, file.oldest) < 0) file.oldest = origin;

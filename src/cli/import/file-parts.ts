@@ -48,9 +48,9 @@ export class FileParts {
     return new Set(this.#rangesOf(head).map(({ end }) => end));
   }
 
-  /** Whether an earlier import ended with the records that have this hash. */
-  hasHash(hash: string): boolean {
-    return this.#rangesByHash.has(hash.slice(0, HASH_DIGITS));
+  /** Returns an earlier import that ended with the records that have this hash, or null. */
+  findByHash(hash: string): FileRange | null {
+    return this.#rangesByHash.get(hash.slice(0, HASH_DIGITS))?.[0] ?? null;
   }
 
   /**

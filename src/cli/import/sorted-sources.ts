@@ -1,5 +1,5 @@
 /**
- * Replaces exported files whose rows another program has mixed by sources that give those rows in order.
+ * Replaces exported files whose rows are mixed or repeated by sources that give each record once, and in order.
  *
  * A stream recognises a source by its records. So files are only sorted together if their times overlap, and a file that the stream
  * already knows stays as it was imported.
@@ -9,10 +9,13 @@ import { formatCount } from "../../lib/format-count.ts";
 import type { SurveyedFile } from "./export-survey.ts";
 import { bySegment, byTime, type StartTimes, withCorrectedTime } from "./exports/origin-order.ts";
 import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
-import type { RowSorter, Run, SortedRow } from "./exports/row-sorter.ts";
+import { mayOverlap, type RowsOfFile, withoutRepeats } from "./exports/repeated-rows.ts";
+import type { RowSorter, SortedRow } from "./exports/row-sorter.ts";
+import type { FileRange } from "./file-parts.ts";
 import type { ImportedSources } from "./imported-sources.ts";
+import { compareNames } from "./input/file-names.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
-import type { FileRow, RecordOrigin } from "./input/reader.ts";
+import type { RecordOrigin } from "./input/reader.ts";
 import type { ReaderChange } from "./input/reader-version.ts";
 import type { RecordScanner } from "./record-scanner.ts";
 import type { Source } from "./sources.ts";
@@ -35,11 +38,17 @@ export interface Times {
   readonly reuse: ReusedPositions;
 }
 
-interface SortedFile {
-  readonly source: Source;
-  readonly runs: readonly Run[];
+interface SortedFile extends RowsOfFile {
   /** The sorter does not keep those of the rows. */
   readonly changes: ReadonlySet<ReaderChange>;
+}
+
+/** A file with whose records an earlier import began. */
+interface KnownFile {
+  readonly file: SurveyedFile;
+  /** The file as it is, or sorted by itself. */
+  readonly source: Source;
+  readonly range: FileRange;
 }
 
 interface SortedSource extends Source {
@@ -49,10 +58,10 @@ interface SortedSource extends Source {
 /** Whether the files are as an export writes them: each has one segment's records in order, and continues that segment's previous file. */
 export function areAsExported(files: readonly SurveyedFile[]): boolean {
   const ordered = files.toSorted((left, right) => bySegment(left.oldest, right.oldest));
-  return ordered.every(({ isSorted, hasOneSegment, oldest }, at) => {
+  return ordered.every(({ isSorted, hasRepeats, hasOneSegment, oldest }, at) => {
     const previous = ordered[at - 1];
     const overlaps = previous !== undefined && bySegment(previous.newest, oldest) >= 0;
-    return isSorted && hasOneSegment && !overlaps;
+    return isSorted && !hasRepeats && hasOneSegment && !overlaps;
   });
 }
 
@@ -70,31 +79,68 @@ export function groupByOverlap(files: readonly SurveyedFile[], startTimes: Start
 }
 
 /** Returns the sources that replace one group, in their order. Throws `InvalidFile`. */
-export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], { startTimes, reuse }: Times): Promise<Source[]> {
-  const { sorter, imported, note } = deps;
+export async function sortGroup(deps: SortDeps, files: readonly SurveyedFile[], times: Times): Promise<Source[]> {
+  const { sorter, note } = deps;
   const [only] = files;
-  if (files.length === 1 && only?.isSorted === true && startTimes.size === 0) return [only.source];
-  const known: Source[] = [];
+  if (files.length === 1 && only?.isSorted === true && !only.hasRepeats && times.startTimes.size === 0) return [only.source];
+  const { known, added } = await findKnownFiles(deps, files, times);
+  const knownSources = known.map(({ source }) => source);
+  const elsewhere: SortedFile[] = [];
+  for (const { file } of known) {
+    if (!added.some((each) => mayOverlap(each.file, file))) continue;
+    elsewhere.push({ ...(await writeRuns(deps, file, times.startTimes)), isElsewhere: true });
+  }
+  const [first, ...others] = added;
+  if (first === undefined) return knownSources;
+  const sorted = sortedSource(sorter, [first, ...others], elsewhere);
+  const [firstRow] = sorted.readSorted();
+  if (firstRow === undefined) return knownSources;
+  if (others.length > 0) await checkUnchanged(deps, sorted, added, elsewhere);
+  const newer = known.find(({ file }) => byTime(file.newest, firstRow.origin) > 0);
+  if (newer !== undefined) note(`${newer.source.name}: was imported before, so its records come before older ones in ${sorted.name}`);
+  return [...knownSources, sorted];
+}
+
+/** Divides a group into the files that the stream knows by themselves, and the others. Throws `InvalidFile`. */
+async function findKnownFiles(
+  deps: SortDeps,
+  files: readonly SurveyedFile[],
+  { startTimes, reuse }: Times,
+): Promise<{ known: KnownFile[]; added: SortedFile[] }> {
+  const { sorter, imported, note } = deps;
+  const found: KnownFile[] = [];
   const added: SortedFile[] = [];
-  for (const { source, isSorted } of files) {
-    if (await imported.has(source)) {
-      known.push(source);
+  for (const file of files) {
+    const { source, isSorted } = file;
+    const range = await imported.find(source);
+    if (range !== null) {
+      found.push({ file, source, range });
       if (!isSorted) note(`${source.name}: ${UNSORTED_NOTE}`);
       continue;
     }
-    const file = await writeRuns(deps, source, startTimes);
-    const alone = sortedSource(sorter, file);
+    const sortedFile = await writeRuns(deps, file, startTimes);
+    const alone = sortedSource(sorter, [sortedFile]);
     if (!isSorted && !reuse.isFound) await checkSortedTimes(deps, alone);
-    if (files.length > 1 && (await imported.has(alone))) known.push(alone);
-    else added.push(file);
+    const sortedRange = files.length > 1 ? await imported.find(alone) : null;
+    if (sortedRange === null) added.push(sortedFile);
+    else found.push({ file, source: alone, range: sortedRange });
   }
-  const [first, ...others] = added;
-  if (first === undefined) return known;
-  const sorted = sortedSource(sorter, first, others);
-  if (others.length > 0) await checkUnchanged(deps, sorted, added);
-  const [example] = known;
-  if (example !== undefined) note(`${example.name}: was imported before, so its records come before older ones in ${sorted.name}`);
-  return [...known, sorted];
+
+  // Two exports from the same record on both begin like an imported file, but only one of them can continue that.
+  const repeats = new Set<KnownFile>();
+  for (const rivals of Map.groupBy(found, ({ range }) => `${range.head}.${range.copy}`).values()) {
+    const [longest, ...others] = rivals.toSorted(longestFirst);
+    for (const other of others) if (longest !== undefined && mayOverlap(longest.file, other.file)) repeats.add(other);
+  }
+  for (const { file } of repeats) added.push(await writeRuns(deps, file, startTimes));
+  return { known: found.filter((each) => !repeats.has(each)), added };
+}
+
+/** It must not depend on the order of the operands, or a later run could continue another file. */
+function longestFirst(left: KnownFile, right: KnownFile): number {
+  return (
+    right.range.end - left.range.end || byTime(right.file.newest, left.file.newest) || compareNames(left.source.path, right.source.path)
+  );
 }
 
 /** Throws `InvalidFile`, unless an earlier import has begun with the file as it is. */
@@ -123,31 +169,35 @@ async function checkSortedTimes(deps: SortDeps, sorted: SortedSource): Promise<v
 /** A table moves its rows to other files, so only all of them together can be recognised. Throws `InvalidFile`. */
 export async function sortTable(deps: SortDeps, files: readonly SurveyedFile[], startTimes: StartTimes): Promise<Source[]> {
   const sortedFiles: SortedFile[] = [];
-  for (const { source } of files) sortedFiles.push(await writeRuns(deps, source, startTimes));
+  for (const file of files) sortedFiles.push(await writeRuns(deps, file, startTimes));
   const [first, ...others] = sortedFiles;
   if (first === undefined) return [];
-  const all = sortedSource(deps.sorter, first, others);
-  const sorted: Source = { ...all, readSorted: () => withoutRepeats(all.readSorted()) };
+  const sorted = sortedSource(deps.sorter, [first, ...others]);
   await checkUnchanged(deps, sorted, sortedFiles);
   return [sorted];
 }
 
 /** The stream knows files that were sorted together only as a whole, so it could not tell which rows of a changed set it has. */
-async function checkUnchanged({ sorter, imported }: SortDeps, sorted: Source, files: readonly SortedFile[]): Promise<void> {
+async function checkUnchanged(
+  { sorter, imported }: SortDeps,
+  sorted: Source,
+  files: readonly SortedFile[],
+  elsewhere: readonly SortedFile[] = [],
+): Promise<void> {
   if (await imported.has(sorted)) return;
-  for (const file of files) {
-    if (!(await imported.hasFirstRecord(sortedSource(sorter, file)))) continue;
+  for (const each of files) {
+    if (!(await imported.hasFirstRecord(sortedSource(sorter, [each], elsewhere)))) continue;
     throw new InvalidFile(
-      `${file.source.name}: was imported before together with other rows, so some rows would be in the stream twice; ` +
+      `${each.file.source.name}: was imported before together with other rows, so some rows would be in the stream twice; ` +
         "save only the new rows to a file and import that, or add --label TEXT to append all",
     );
   }
 }
 
-async function writeRuns({ scanner, sorter, onSorted }: SortDeps, source: Source, startTimes: StartTimes): Promise<SortedFile> {
+async function writeRuns({ scanner, sorter, onSorted }: SortDeps, file: SurveyedFile, startTimes: StartTimes): Promise<SortedFile> {
   const changes = new Set<ReaderChange>();
   let count = 0;
-  await scanner.scan(source, (row) => {
+  await scanner.scan(file.source, (row) => {
     if (row.origin !== undefined) sorter.add(row, withCorrectedTime(row.origin, startTimes));
     if (row.change !== undefined) changes.add(row.change);
     count += 1;
@@ -155,22 +205,19 @@ async function writeRuns({ scanner, sorter, onSorted }: SortDeps, source: Source
     onSorted(count);
     return true;
   });
-  return { source, runs: sorter.finish(), changes };
+  return { file, runs: sorter.finish(), changes };
 }
 
-function sortedSource(sorter: RowSorter, first: SortedFile, others: readonly SortedFile[] = []): SortedSource {
-  const { source } = first;
-  const name = others.length === 0 ? source.name : `${source.name} and ${formatCount(others.length, "other file")}`;
-  const runs = [first, ...others].flatMap((file) => file.runs);
-  const changes = [first, ...others].flatMap((file) => [...file.changes]);
-  return { ...source, name, changes, readSorted: () => sorter.merge(runs) };
-}
-
-/** After a table has merged a day's files, those that it has replaced stay for hours. */
-function* withoutRepeats(rows: Iterable<SortedRow>): Generator<FileRow, void, undefined> {
-  let previous: RecordOrigin | null = null;
-  for (const row of rows) {
-    if (previous === null || byTime(previous, row.origin) !== 0) yield row;
-    previous = row.origin;
-  }
+/** The source lacks the records that the files in `elsewhere` have. */
+function sortedSource(
+  sorter: RowSorter,
+  files: readonly [SortedFile, ...SortedFile[]],
+  elsewhere: readonly SortedFile[] = [],
+): SortedSource {
+  const { source } = files[0].file;
+  const name = files.length === 1 ? source.name : `${source.name} and ${formatCount(files.length - 1, "other file")}`;
+  const changes = files.flatMap((each) => [...each.changes]);
+  const all = [...elsewhere, ...files];
+  const runs = all.flatMap((each) => each.runs);
+  return { ...source, name, changes, readSorted: () => withoutRepeats(sorter.merge(runs), all) };
 }

@@ -2,7 +2,7 @@
 
 import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../domain/limits.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
-import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { decodeUtf8, EMPTY_BYTES, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { isJson, membersOf } from "../../lib/encoding/json-text.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { quoteNotFinite } from "../../services/values/json-body.ts";
@@ -46,18 +46,23 @@ function* completeRows(source: Source, opened: InputFile, read: FileReader, cont
 
 /** Adds the columns that only the directories' names hold. */
 function withPartitions(row: FileRow, { partitions }: Source): FileRow {
-  const text = utf8Decoder.decode(row.body ?? undefined);
-  if (!text.startsWith("{")) return row;
-  const members = membersOf(text);
-  const added = partitions.filter(([column]) => !members.has(column)).map((pair) => pair.map((part) => JSON.stringify(part)).join(":"));
-  if (added.length === 0) return row;
-  return { ...row, body: utf8Encoder.encode(`${text.slice(0, -1)}${members.size === 0 ? "" : ","}${added.join(",")}}`) };
+  const body = withColumns(row.body ?? EMPTY_BYTES, partitions);
+  return row.written === undefined ? { ...row, body } : { ...row, body, written: withColumns(row.written, partitions) };
 }
 
-function keyOf({ body, unit, number, origin }: FileRow, column: string): Uint8Array {
+function withColumns(json: Uint8Array, partitions: Source["partitions"]): Uint8Array {
+  const text = utf8Decoder.decode(json);
+  if (!text.startsWith("{")) return json;
+  const members = membersOf(text);
+  const added = partitions.filter(([column]) => !members.has(column)).map((pair) => pair.map((part) => JSON.stringify(part)).join(":"));
+  if (added.length === 0) return json;
+  return utf8Encoder.encode(`${text.slice(0, -1)}${members.size === 0 ? "" : ","}${added.join(",")}}`);
+}
+
+function keyOf({ body, written, unit, number, origin }: FileRow, column: string): Uint8Array {
   const remedy = "correct it, or change --key-column";
   // Python writes a bare `NaN` for a missing value.
-  const json = body === null ? null : quoteNotFinite(decodeUtf8(body) ?? "", "null");
+  const json = body === null ? null : quoteNotFinite(decodeUtf8(written ?? body) ?? "", "null");
   if (json === null || (origin !== undefined && !isJson(json))) {
     throw new InvalidFile(`${unit} ${number} has a value that is not JSON, so it has no field ${JSON.stringify(column)}; ${remedy}`);
   }

@@ -27,6 +27,12 @@ async function importAsReleased(name: string, bodies: readonly string[], start =
 
 /** A file's name and content, and the bodies that an earlier release made of it. */
 const CHANGED_FILES: [string, string, string[]][] = [
+  ["first-row.csv", 'id,note\r\n1,"a\r\nb"\r\n', [String.raw`{"id":"1","note":"a\nb"}`]],
+  ["later-row.csv", 'id,note\r\n1,x\r\n2,"a\r\nb"\r\n', ['{"id":"1","note":"x"}', String.raw`{"id":"2","note":"a\nb"}`]],
+  ["header.csv", 'id,"a\r\nb"\r\n1,x\r\n', [String.raw`{"id":"1","a\nb":"x"}`]],
+  ["first-row.jsonl", '{"a":NaN}\n', ['{"a":NaN}']],
+  ["later-row.json", '[{"a":1},{"a":-Infinity}]', ['{"a":1}', '{"a":-Infinity}']],
+  ["commas.tsv", "id,name\n1,Ada\n", ['{"id":"1","name":"Ada"}']],
   [
     "converted.csv",
     "segment,seq,timestamp,key,value\n0,0,2030-01-31 09:00:00,k,1\n",
@@ -51,6 +57,22 @@ test.each(CHANGED_FILES)("%s is appended if each earlier import is of this relea
   await importAsReleased(name, ['{"id":"old"}']);
   await succeed(`import ${name} moved.jsonl`);
   expect((await succeed(`import ${name} old.jsonl ${file}`)).errors).toContain("1 of the 2 files were already imported");
+});
+
+test("a file that had gained a changed row stops the import, and only that row can be appended again", async () => {
+  await importAsReleased("/grown", ['{"a":1}']);
+  await importAsReleased("/grown", ['{"a":1}', '{"a":NaN}'], 1);
+  write("grown.jsonl", '{"a":1}\n{"a":NaN}\n');
+  expect(await pico("import /grown grown.jsonl")).toMatchObject(STOP);
+  expect((await succeed("import /grown grown.jsonl --accept-duplicates")).errors).toEndWith("appended=1\n");
+});
+
+test("changed rows are appended if they follow what an earlier release has imported, or a first record that it has not", async () => {
+  await importAsReleased("/growing", ['{"a":1}']);
+  await importAsReleased("/growing", ['{"moved":true}']);
+  write("growing/1.jsonl", '{"a":1}\n{"a":NaN}\n');
+  write("growing/2.jsonl", '{"a":2}\n{"a":NaN}\n');
+  expect((await succeed("import /growing growing")).errors).toEndWith("records=4 appended=3\n");
 });
 
 test("the id of an import has the version of the readers, in a form that 0.11.0 reads", async () => {

@@ -43,8 +43,8 @@ describe("CSV", () => {
     ["zstd", Bun.zstdCompressSync(CLEAN)],
     ["zstd in two frames", Buffer.concat([Bun.zstdCompressSync(CLEAN.slice(0, 20)), Bun.zstdCompressSync(CLEAN.slice(20))])],
     ["a byte order mark", `\ufeff${CLEAN}`],
-    ["CRLF", CLEAN.replaceAll("\n", "\r\n")],
-    ["CR", CLEAN.replaceAll("\n", "\r")],
+    ["CRLF between its rows", CLEAN.replace(/\n(?!lines)/g, "\r\n")],
+    ["CR between its rows", CLEAN.replace(/\n(?!lines)/g, "\r")],
     ["no final line ending", CLEAN.trimEnd()],
     ["UTF-16LE with tabs", utf16(`\ufeff${SEMICOLONS.replaceAll(";", "\t")}`)],
     ["UTF-16BE without a byte order mark", utf16(CLEAN).swap16(), "--encoding utf-16be"],
@@ -63,6 +63,64 @@ describe("CSV", () => {
     ["a delimiter at the end of each row", 'id,name,note\n007,Zoë,"1,5",\n8,"A ""B""","two\nlines",\n9,5" disk,,\n'],
   ])("%s gives the same records", async (_, content, flags = "") => {
     expect(await importFile("a.csv", content, `-k id ${flags}`)).toMatchObject({ exitCode: 0, records: RECORDS });
+  });
+
+  test.each([
+    ["LF", "\n"],
+    ["CRLF", "\r\n"],
+    ["CR", "\r"],
+  ])("quoted cells keep their line breaks if rows end with %s", async (_, ending) => {
+    const breaks = ["\n", "\r", "\n\ufeff", ...(ending === "\r" ? [] : ["\r\n", "\r\r\n", "\r\n\n\r\n"])];
+    // Enough rows for several chunks.
+    const cells = Array.from({ length: 3000 }, (_, n) => `${"x".repeat(n % 50)}${breaks[n % breaks.length]}y`);
+    const content = ["a,b", ...cells.map((cell, n) => `"${cell}","${cells.at(-n)}"`)].join(ending);
+    const { records } = await importFile("a.csv", content);
+    expect(records).toEqual(cells.map((a, n) => `null ${JSON.stringify({ a, b: cells.at(-n) })}`));
+  });
+
+  test("a name and a cell keep their CRLF in UTF-16", async () => {
+    const { records } = await importFile("a.csv", utf16('\ufeffid,"two\r\nlines"\r\n1,"a\r\nb"\r\n'));
+    expect(records).toEqual([String.raw`null {"id":"1","two\r\nlines":"a\r\nb"}`]);
+  });
+
+  test.each([
+    ["people.tsv", "name\nLane, Ada\n", "", ['{"name":"Lane, Ada"}']],
+    ["people.tsv", "Name\nLane, Ada\nKim; Bo\n", "", ['{"Name":"Lane, Ada"}', '{"Name":"Kim; Bo"}']],
+    ["people.TSV", "name, first\tcity\nLane, Ada\tOslo\n", "", ['{"name, first":"Lane, Ada","city":"Oslo"}']],
+    ["people.tsv", "name,city\nAda,Oslo\n", "--delimiter ,", ['{"name":"Ada","city":"Oslo"}']],
+  ])("%s with %j is split at tabs, unless a delimiter is given", async (name, content, flags, bodies) => {
+    expect(await importFile(name, content, flags)).toMatchObject({ exitCode: 0, records: bodies.map((body) => `null ${body}`) });
+  });
+
+  const commentsOf = (count: number, lineOf: (n: number) => string) => Array.from({ length: count }, (_, n) => `${lineOf(n)}\n`).join("");
+
+  test.each([
+    ["thirty comments", commentsOf(30, (n) => `# note ${n}`)],
+    ["comments with as many commas as the rows", commentsOf(30, (n) => `# note, number, ${n}`)],
+    ["comments with quotes, other delimiters and blank lines", commentsOf(30, (n) => ['# a;"b', "#", "", "#x\ty", '##a,"b'][n % 5] ?? "")],
+    ["more comments than detection reads", commentsOf(500, (n) => `#note${n}`)],
+  ])("%s above the header are skipped with one note", async (_, comments) => {
+    const errors = expect.stringMatching(/^pico: a.csv: skipped lines 1 to \d+ as comments.*\nrecords=3/);
+    expect(await importFile("a.csv", comments + CLEAN, "-k id")).toEqual({ exitCode: 0, errors, records: RECORDS });
+  });
+
+  test.each([
+    ["a single column", "name\nada\nbob\n", ['{"name":"ada"}', '{"name":"bob"}']],
+    ["a header that starts with #", "#id,name\n1,Ada\n", ['{"#id":"1","name":"Ada"}']],
+    ["rows that start with #", "#,name\n#1,Ada\n2,Bob\n", ['{"#":"#1","name":"Ada"}', '{"#":"2","name":"Bob"}']],
+  ])("thirty comments above %s lose no cell", async (_, table, bodies) => {
+    const { records } = await importFile("a.csv", commentsOf(30, (n) => `# note ${n}`) + table);
+    expect(records).toEqual(bodies.map((body) => `null ${body}`));
+  });
+
+  test("thirty rows that start with # are no comments", async () => {
+    expect((await importFile("a.csv", `#id,name\n${commentsOf(30, (n) => `#${n},Ada`)}30,Bob\n`)).records).toHaveLength(31);
+  });
+
+  test("a repeated column name gets a number that no other column has, with a note", async () => {
+    const { records, errors } = await importFile("a.csv", "a,a,a_1,a,,column5\n1,2,3,4,5,6\na,a,a_1,a,,column5\n", "-k a_2");
+    expect(records).toEqual(['2 {"a":"1","a_2":"2","a_1":"3","a_3":"4","column5_1":"5","column5":"6"}']);
+    expect(errors).toContain('column 2 has the same name as another, so it is called "a_2"');
   });
 
   test("the key column may differ in case", async () => {
@@ -213,7 +271,6 @@ describe("CSV", () => {
     ["line 6 opens a quote that is never closed", `${CLEAN}10,"Jo,x\n11,Al,y\n`],
     ["line 6 has a quoted cell that continues after its closing quote", `${CLEAN}10,"Jo,x\n11,"Al",y\n`],
     ['line 1 should be the header, but "007" looks like data', CLEAN.replace(/.*\n/, "")],
-    ['the header on line 1 has two columns named "a"', "a,b,a\n1,2,3\n"],
     ["line 2 is not UTF-8", Buffer.from(CLEAN, "latin1")],
     ["line 1 has a NUL byte; if the input is UTF-16 from Windows, add --encoding utf-16le;", utf16(CLEAN)],
     ['the header on line 1 has no column "key", only "id", "name", "note"', CLEAN, "-k key"],
@@ -250,8 +307,15 @@ describe("JSON Lines", () => {
       ["lines", ROWS.join("\n")],
       ["values on several lines", ROWS.join("\n").replaceAll("{", "{\n")],
       ["one array", `[${ROWS.join(",")}]`],
-    ])("%s are stored as they are written", async (_, content) => {
-      expect(await importFile("nan.json", content, "-k id")).toMatchObject({ exitCode: 0, records: [`7 ${ROWS[0]}`, `8 ${ROWS[1]}`] });
+    ])("they become strings in %s", async (_, content) => {
+      const records = ['7 {"id":7,"score":"NaN"}', '8 {"id":8,"score":["Infinity","-Infinity"],"note":"NaN"}'];
+      expect(await importFile("nan.json", content, "-k id")).toMatchObject({ exitCode: 0, records });
+    });
+
+    test("they become strings in the columns of pandas, and beside a column from the path", async () => {
+      write("nan/region=eu/a.json", '{"score":{"0":NaN,"1":1.50}}');
+      const { records } = await importPaths("nan -k region");
+      expect(records).toEqual(['eu {"score":"NaN","region":"eu"}', 'eu {"score":1.50,"region":"eu"}']);
     });
 
     test.each(['{"a":nan}', "{NaN:1}", '[{"a":-NaN}]', "[{NaN:1}]"])("%s is still invalid", async (content) => {

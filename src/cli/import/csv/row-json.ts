@@ -1,4 +1,5 @@
 /** Formats the rows of one CSV file as JSON objects. One call of `JSON.stringify` for a row takes a third of the time of one for each cell. */
+import { unnamedColumn } from "./column-names.ts";
 
 export class RowJson {
   /** The columns without a name in which a row has had a value. */
@@ -29,8 +30,4 @@ export class RowJson {
     }
     return JSON.stringify(this.#object, this.#order);
   }
-}
-
-export function unnamedColumn(index: number): string {
-  return `column${index + 1}`;
 }

@@ -25,7 +25,8 @@ export function hasBackslashEscapes(file: InputFile, context: ReadContext, delim
   if (sparkJobOf(context) === undefined || !file.chunks(MIB).some((chunk) => chunk.includes(BACKSLASH))) return false;
   const dialect: CsvDialect = { delimiter: delimiterOf(), escape: "\\", isPadded: false };
   try {
-    return csvRows(textLines(file, { ...context, advance: () => {} }), 1, dialect).every(() => true);
+    const lines = textLines(file, { ...context, advance: () => {} }).map(({ bytes }) => bytes);
+    return csvRows(lines, 1, dialect).every(() => true);
   } catch (error) {
     if (error instanceof InvalidFile) return false;
     throw error;

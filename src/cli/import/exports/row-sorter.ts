@@ -25,7 +25,7 @@ export interface Run {
 
 interface BufferedRow extends RecordOrigin, Run {}
 
-export type SortedRow = FileRow & { readonly origin: RecordOrigin };
+export type SortedRow = FileRow & { readonly origin: RecordOrigin; readonly run: Run };
 
 export class RowSorter implements Disposable {
   /** Null until a run is written, because most imports sort nothing. */
@@ -106,7 +106,7 @@ class RunCursor implements HeapItem {
   }
 
   #readRow(): SortedRow {
-    return readRow(this.#take(this.#take(LENGTH_BYTES).u32()));
+    return readRow(this.#take(this.#take(LENGTH_BYTES).u32()), this.run);
   }
 
   #take(length: number): ByteReader {
@@ -138,14 +138,14 @@ function writeRow(out: ByteWriter, { key, headers, body, eventTimeMs }: FileRow,
 }
 
 /** The row has lost its place in its file, which is no loss, because it has passed every check. */
-function readRow(reader: ByteReader): SortedRow {
+function readRow(reader: ByteReader, run: Run): SortedRow {
   const origin = { timestampMs: reader.u64(), segment: reader.u64(), seq: reader.u64() };
   const storedTime = reader.u64();
   const key = readNullable(reader);
   const headers: RecordHeader[] = [];
   for (let left = reader.varint(); left > 0; left--) headers.push({ name: reader.text(), value: readNullable(reader) });
   const eventTimeMs = storedTime === 0 ? undefined : storedTime - 1;
-  return { unit: "row", number: 0, origin, key, headers, body: readNullable(reader), eventTimeMs };
+  return { unit: "row", number: 0, origin, run, key, headers, body: readNullable(reader), eventTimeMs };
 }
 
 function writeNullable(out: ByteWriter, bytes: Uint8Array | null): void {

@@ -15,4 +15,9 @@ export interface ReaderChange {
 
 export const READER_CHANGES = {
   convertedExport: { since: 1, subject: "an export that another program has converted" },
+  lineBreak: { since: 1, subject: "the line breaks within its cells" },
+  notFinite: { since: 1, subject: "its bare NaN or Infinity" },
+  tsvDelimiter: { since: 1, subject: "a .tsv file without tabs" },
+  commentBlock: { since: 1, subject: "the comments at its top" },
+  repeatedRow: { since: 1, subject: "rows that repeat a record" },
 } as const satisfies Record<string, ReaderChange>;

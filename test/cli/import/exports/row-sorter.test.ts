@@ -15,5 +15,5 @@ test("rows from many runs are merged in order, with every byte and their event t
   for (const row of shuffled(rows)) sorter.add({ ...row, unit: "row", number: 1 }, row.origin);
   const runs = sorter.finish();
   expect(runs.length).toBeGreaterThan(3);
-  expect([...sorter.merge(runs)].map(({ unit: _unit, number: _number, ...row }) => row)).toEqual(rows);
+  expect([...sorter.merge(runs)].map(({ unit: _unit, number: _number, run: _run, ...row }) => row)).toEqual(rows);
 });
