@@ -43,7 +43,7 @@ export interface SqsContext {
   readonly liveReads: LiveReads;
   /** Checks no token. */
   readonly queues: QueueService;
-  readonly topics: Pick<TopicService, "changeStream" | "configure" | "lookUp" | "reviewChange">;
+  readonly topics: Pick<TopicService, "reviewChange" | "setOptions">;
   readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
   /** By the stored name of the queue. */
   readonly recentSettings: LruMap<string, { readonly info: QueueInfo; readonly readAtMs: number }>;
