@@ -12,12 +12,12 @@ from datetime import timedelta
 import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.handlers.base import BaseHandler
-from django.db import connection, connections, transaction
+from django.db import IntegrityError, OperationalError, connection, connections, transaction
 from django.test import TestCase, override_settings
 from django.utils import timezone
 
 from picomq_client import PicoError
-from picomq_client.django._tasks import commits, queues
+from picomq_client.django._tasks import commits, queues, rollbacks
 from picomq_client.django._tasks.queues import TaskQueues
 from support.django_setup import set_up_django, use_new_database
 from support.django_tasks import BACKEND_PATH, backend, task
@@ -65,11 +65,12 @@ def create_page(context):
 @pytest.fixture(scope="module")
 def database(postgres):
     use_new_database(postgres)
-    execute("CREATE TABLE pages (id serial)")
+    execute("CREATE TABLE pages (id serial UNIQUE DEFERRABLE INITIALLY DEFERRED)")
 
 
 @pytest.fixture(autouse=True)
-def configure(database, node, name):
+def configure(database, node, name, monkeypatch):
+    monkeypatch.setattr(rollbacks, "CANCEL_WAIT_SECONDS", WAIT_SECONDS_MAX)
     calls.clear()
     execute("DELETE FROM pages")
     with contextlib.ExitStack() as cleanups:
@@ -96,6 +97,10 @@ def job_of(result):
 def state_of(result):
     """Unlike `refresh`, it never releases the task."""
     return job_of(result).describe().state
+
+
+def is_cancelled(result):
+    return job_of(result).describe().outcome == "cancelled"
 
 
 def return_value_of(result):
@@ -164,24 +169,100 @@ def test_a_task_is_released_although_an_earlier_commit_callback_raises(enqueue):
     assert state_of(result) == "ready"
 
 
-def test_the_rollback_of_a_savepoint_holds_no_task_beyond_the_commit(enqueue):
-    with transaction.atomic():
-        with transaction.atomic():
-            results = [enqueue()]
-            transaction.set_rollback(True)
-        results.append(enqueue())
-        assert [state_of(result) for result in results] == ["delayed", "delayed"]
-    assert [state_of(result) for result in results] == ["ready", "ready"]
-
-
-def test_after_a_rollback_a_task_waits_for_commit_wait_and_not_for_the_next_commit(enqueue):
-    with transaction.atomic():
-        rolled_back = enqueue()
-        transaction.set_rollback(True)
+@pytest.mark.parametrize("run_after", [None, timedelta(seconds=COMMIT_WAIT / 2), timedelta(seconds=COMMIT_WAIT * 2)])
+def test_a_rollback_cancels_its_task_and_not_that_of_the_next_transaction(enqueue, caplog, run_after):
+    with contextlib.suppress(ZeroDivisionError), transaction.atomic():
+        rolled_back = enqueue(run_after=run_after)
+        raise ZeroDivisionError
+    assert is_cancelled(rolled_back)
     with transaction.atomic():
         committed = enqueue()
-    assert (state_of(rolled_back), state_of(committed)) == ("delayed", "ready")
-    assert job_of(rolled_back).describe().due_at == pytest.approx(time.time() + COMMIT_WAIT, abs=COMMIT_WAIT / 2)
+    assert (state_of(committed), warnings_in(caplog)) == ("ready", [])
+
+
+def test_the_rollback_of_a_savepoint_cancels_only_the_tasks_after_it(enqueue):
+    with transaction.atomic():
+        with transaction.atomic():
+            enqueue(note, "first, rolled back")
+            transaction.set_rollback(True)
+        enqueue(note, "before")
+        with transaction.atomic():
+            with transaction.atomic():
+                enqueue(note, "nested, rolled back")
+            transaction.set_rollback(True)
+        savepoint = transaction.savepoint()
+        enqueue(note, "manual, rolled back")
+        transaction.savepoint_rollback(savepoint)
+        with transaction.atomic():
+            enqueue(note, "after")
+    backend.work(until_empty=True)
+    assert calls == ["before", "after"]
+
+
+@pytest.mark.parametrize("rolled_back_alias", ["default", "other"])
+def test_a_rollback_of_either_database_cancels_a_task(enqueue, rolled_back_alias):
+    with transaction.atomic("default"), transaction.atomic("other"):
+        result = enqueue()
+        transaction.set_rollback(True, rolled_back_alias)
+    assert is_cancelled(result)
+
+
+def test_a_commit_that_the_database_rejects_cancels_its_task(enqueue):
+    with pytest.raises(IntegrityError), transaction.atomic():  # noqa: PT012
+        execute("INSERT INTO pages VALUES (1), (1)")
+        result = enqueue()
+    assert is_cancelled(result)
+
+
+@pytest.mark.parametrize("end", [lambda: connection.close(), lambda: execute("SELECT pg_terminate_backend(pg_backend_pid())")])
+def test_a_connection_that_ends_before_the_commit_cancels_its_task(enqueue, end):
+    with contextlib.suppress(OperationalError), transaction.atomic():
+        result = enqueue()
+        end()
+    assert is_cancelled(result)
+
+
+@pytest.mark.parametrize("is_connection_lost", [False, True])
+def test_a_task_runs_after_commit_wait_if_the_response_to_its_commit_is_lost(enqueue, monkeypatch, is_connection_lost):
+    def commit_without_response():
+        connection.connection.commit()
+        if is_connection_lost:
+            connection.connection.close()
+        raise OperationalError("server closed the connection unexpectedly")
+
+    with monkeypatch.context() as patches, contextlib.suppress(OperationalError), transaction.atomic():
+        patches.setattr(connections["default"], "_commit", commit_without_response)
+        execute("INSERT INTO pages DEFAULT VALUES")
+        result = enqueue()
+    assert job_of(result).describe().due_at == pytest.approx(time.time() + COMMIT_WAIT, abs=COMMIT_WAIT / 2)
+    backend.work(until_empty=True)
+    assert return_value_of(result) == 1
+
+
+def test_a_commit_or_a_rollback_that_django_refuses_leaves_the_task_waiting(enqueue):
+    with transaction.atomic():
+        result = enqueue()
+        for end in (transaction.commit, transaction.rollback):
+            with pytest.raises(transaction.TransactionManagementError):
+                end()
+        assert state_of(result) == "delayed"
+    assert state_of(result) == "ready"
+
+
+def test_a_rollback_does_not_wait_out_an_outage_and_its_cancel_goes_on(configure, enqueue, start_proxy, monkeypatch):
+    monkeypatch.setattr(rollbacks, "CANCEL_WAIT_SECONDS", 0.01)
+    has_rolled_back = threading.Event()
+    proxy = start_proxy(
+        first(10_000, respond(503, "{}"), lambda request: request.path.endswith("/cancels") and not has_rolled_back.is_set())
+    )
+    configure(url=proxy.url, retry_for=0)
+    with transaction.atomic():
+        result = enqueue()
+        transaction.set_rollback(True)
+    wait_until(lambda: any(request.path.endswith("/cancels") for request in proxy.requests))
+    assert state_of(result) == "delayed"
+    has_rolled_back.set()
+    wait_until(lambda: is_cancelled(result))
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -216,7 +297,7 @@ def test_a_worker_inside_the_transaction_runs_its_tasks(enqueue):
         assert return_value_of(result) == 1
 
 
-def test_a_worker_runs_the_tasks_of_a_rollback_but_not_those_of_another_threads_transaction(enqueue):
+def test_a_worker_runs_neither_the_tasks_of_a_rollback_nor_those_of_another_threads_transaction(enqueue):
     with transaction.atomic():
         rolled_back = enqueue()
         transaction.set_rollback(True)
@@ -225,26 +306,22 @@ def test_a_worker_runs_the_tasks_of_a_rollback_but_not_those_of_another_threads_
     with transaction.atomic(), ThreadPoolExecutor() as other_thread:
         uncommitted = enqueue()
         other_thread.submit(lambda: backend.work(stop=stop)).result()
-        assert (state_of(rolled_back), state_of(uncommitted)) == ("ready", "delayed")
+        assert (state_of(rolled_back), state_of(uncommitted)) == ("done", "delayed")
 
 
-@pytest.mark.parametrize("has_rolled_back", [False, True])
-def test_waiting_for_the_result_of_its_job_releases_a_task(name, enqueue, start_worker, has_rolled_back):
+def test_waiting_for_the_result_of_its_job_releases_a_task(name, enqueue, start_worker):
     start_worker(backend, [name])
     return_value_of(enqueue())
     with transaction.atomic():
         result = enqueue()
         other = enqueue()
-        if has_rolled_back:
-            transaction.set_rollback(True)
-        else:
-            job_of(result).result(WAIT_SECONDS_MAX)
-            assert state_of(other) == "delayed"
+        job_of(result).result(WAIT_SECONDS_MAX)
+        assert state_of(other) == "delayed"
     assert return_value_of(result) == 0
 
 
 def test_a_commit_releases_its_tasks_in_batches_and_repeats_those_that_the_server_has_left(configure, enqueue, start_proxy, monkeypatch):
-    monkeypatch.setattr(queues, "RETRIES_PER_REQUEST", 3, raising=False)
+    monkeypatch.setattr(queues, "CHANGES_PER_REQUEST", 3, raising=False)
     nothing_done = respond(200, json.dumps({"responses": [{"status": "alone"}] * 3}))
     proxy = start_proxy(first(1, nothing_done, lambda request: request.path.endswith("/retries")))
     configure(url=proxy.url)
@@ -399,6 +476,10 @@ def test_a_token_that_cannot_release_sends_without_a_delay_and_warns_once(config
         return states, {state_of(result) for result in results}
 
     assert states_in_and_after_a_transaction("read") == ({"delayed"}, {"ready"})
+    with transaction.atomic():
+        rolled_back = enqueue()
+        transaction.set_rollback(True)
+    assert is_cancelled(rolled_back)
     assert warnings_in(caplog) == []
     assert states_in_and_after_a_transaction("view") == ({"ready"}, {"ready"})
     [warning] = warnings_in(caplog)

@@ -260,3 +260,23 @@ test("a cancel that has not begun costs the token nothing, however often it is r
   await expect(cancelFrom(0)).rejects.toThrow();
   for (const at of requests.keys()) expect((await cancelFrom(at)).responses[0].status).toBe("changed");
 });
+
+test("the rights to retry cancel a job in its first delay, and no other", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const url = `${node.pico}/_sys/queues/jobs`;
+  await ok(ROOT, url, { method: "PUT" });
+  const send = async (delayMs: number) => (await ok(ROOT, `${url}/messages`, { method: "POST", body: { body: "a", delayMs } })).ref;
+  const delayed = await send(HOUR_MS);
+  const ready = await send(0);
+  const tokenWith = (...ops: string[]) => issue(node, { audiences: ["pico"], ops, streams: [{ prefix: "/jobs" }] }, ops.join("-"));
+  const cancel = (token: string, requests: object[]) => ok(token, `${url}/cancels`, { method: "POST", body: { requests } });
+  const inFirstDelay = (ref: string) => ({ ref, state: "delayed", tag: "delayed-0" });
+
+  await expect(cancel(await tokenWith("append", "view"), [inFirstDelay(delayed)])).rejects.toThrow("403");
+  const token = await tokenWith("append", "read");
+  await expect(cancel(token, [inFirstDelay(delayed), { ref: ready }])).rejects.toThrow("trim");
+  expect((await cancel(token, [inFirstDelay(delayed), inFirstDelay(ready)])).responses).toEqual([
+    { status: "changed", previousState: "delayed" },
+    { status: "unchanged", previousState: "ready" },
+  ]);
+});

@@ -4,8 +4,10 @@ import { Type as t } from "@sinclair/typebox";
 import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import type { Act } from "../../../../services/audit/acts.ts";
 import { mayHaveTakenEffect } from "../../../../services/audit/audit-log.ts";
+import { requireAction } from "../../../../services/queues/definitions/queue-access.ts";
 import type { JobChange, ListedChange, ListedOutcome } from "../../../../services/queues/definitions/queue-service.ts";
 import { isJobChange } from "../../../../services/queues/jobs/change-list.ts";
+import { FIRST_DELAY_TAG } from "../../../../services/queues/jobs/retry-tag.ts";
 import { toRejection } from "../../../../wire/error-table.ts";
 import { JOB_CHANGES_MAX, LISTED_STATES } from "../../../../wire/jobs.ts";
 import { type Document, OneOf } from "../../../../wire/schemas/parts.ts";
@@ -32,7 +34,11 @@ const Cancel = t.Object(
   {
     ref: Ref,
     state: t.Optional(OneOf(LISTED_STATES, "The job is left alone if it is in another state")),
-    tag: t.Optional(t.String({ description: "A dead letter's `retryTag`. The job is left alone if it has been redriven since" })),
+    tag: t.Optional(
+      t.String({
+        description: "A dead letter's `retryTag`, or `delayed-0` for a job that has not been delivered. Any other job is left alone",
+      }),
+    ),
   },
   { $id: "JobCancelBatchItem", additionalProperties: false },
 );
@@ -116,7 +122,8 @@ export const cancelMany = route({
   method: "POST",
   path: "/_sys/queues/{queue}/cancels",
   audit: "handler",
-  permission: onQueue("purge"),
+  // The rights to retry are enough for some cancels, so the service checks each.
+  permission: (grant) => requireAction(grant, grant.allowsSomewhere("append") && grant.allowsSomewhere("read") ? "redrive" : "purge"),
   isDestructive: true,
   summary: "Cancel several jobs",
   description:
@@ -140,7 +147,8 @@ export const cancelMany = route({
 
 function toCancel({ ref, state, tag }: Document<typeof Cancel>): ListedChange {
   if (tag === undefined) return { action: "cancel", ref, state };
-  if (state !== "dead") throw invalidBody(`the cancel of ${ref} has a tag, which only applies to a dead letter; set its state to "dead"`);
+  const stateOfTag = tag === FIRST_DELAY_TAG ? "delayed" : "dead";
+  if (state !== stateOfTag) throw invalidBody(`the cancel of ${ref} has the tag ${JSON.stringify(tag)}; set its state to "${stateOfTag}"`);
   return { action: "cancel", ref, state, tag };
 }
 

@@ -1,12 +1,12 @@
-"""Keeps a task that is enqueued in a transaction from starting before the commit.
+"""Makes a task that is enqueued in a transaction start at the commit, and cancels it at a rollback.
 
 `enqueue` must return a result, whose id is the reference of a stored job. So the job is *held*: it is sent at once with the delay
 `commit_wait`, and *released* from that delay at the commit.
 
 Invariants:
-- A task is never dropped. After a crash, a failed release or a rollback, it runs when its delay ends. Django announces no rollback, and
-  discards the callbacks of `on_commit` also after a commit whose response was lost, so their absence proves nothing.
-- A task waits for every transaction that its thread has open, because it may read any of those databases.
+- A task is cancelled only if its transaction is known to be rolled back. After a crash, a failed release or a commit whose response was
+  lost, it runs when its delay ends.
+- A task waits for every transaction that its thread has open, because it may read any of those databases. A rollback of any cancels it.
 - A task is released early for a caller that waits for it, unless another thread still has one of its transactions open.
 - A release never raises, because the commit has succeeded.
 """
@@ -28,6 +28,8 @@ from ..._job_handle import result_wait_listeners
 from ..._log import log
 from ..._new_jobs import current_time
 from .queues import TaskQueues
+from .rollbacks import cancel_tasks
+from .transaction_ends import TransactionEnd, TransactionWatch
 
 #: Django has no call that waits for a result. A caller counts as waiting once it has read the result this often, and for this long.
 POLLING_READS_MIN = 3
@@ -41,16 +43,19 @@ class HeldTask:
     ref: str
     #: When the job's delay ends, in seconds since 1970.
     due_at: float
-    #: Those whose commit has not come. After a rollback, it never does.
+    #: False if the task's own delay outlasts `commit_wait`. The job then has that delay, which the commit must not end.
+    needs_release: bool
+    #: Those whose transaction has not ended.
     connections: list[Any] = field(default_factory=list)
     is_released: bool = False
+    is_cancelled: bool = False
     read_count: int = 0
     #: A value of `time.monotonic()`.
     first_read_at: float | None = None
 
 
 class _HeldTasks:
-    """The tasks that are neither released nor due. Unlike a `_CommitCallback`, it keeps those of a rollback."""
+    """The tasks that need a release, and are neither released, cancelled nor due."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -78,23 +83,6 @@ class _HeldTasks:
 _held = PerProcess(_HeldTasks)
 
 
-class _CommitCallback:
-    """Has the held tasks of one transaction. Only Django's list of callbacks refers to it, so it ends with that transaction."""
-
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
-        self.tasks_by_ref: dict[str, HeldTask] = {}
-
-    def __call__(self) -> None:
-        tasks = self.tasks_by_ref.values()
-        self.tasks_by_ref = {}
-        for task in tasks:
-            task.connections.remove(self._connection)
-        committed = [task for task in tasks if not task.connections and not task.is_released]
-        _warn_if_overdue(committed)
-        _release(committed)
-
-
 def connections_in_transaction() -> list[Any]:
     """Returns the connections of this thread whose commit a task can wait for. That of a test never comes."""
     found = []
@@ -108,16 +96,36 @@ def connections_in_transaction() -> list[Any]:
     return found
 
 
-def release_at_commit(task: HeldTask, connections: list[Any]) -> None:
+def follow_transactions(task: HeldTask, connections: list[Any]) -> None:
     task.connections = list(connections)
     for connection in connections:
-        callback = _callback_of(connection)
-        if callback is None:
-            callback = _CommitCallback(connection)
-            # Unlike with `on_commit`, it belongs to no savepoint, and comes first. Django skips the callbacks after one that raises.
-            connection.run_on_commit.insert(0, (set(), callback, True))
-        callback.tasks_by_ref[task.ref] = task
-    _held.get().add(task)
+        if not hasattr(connection, "picomq_tasks"):
+            connection.picomq_tasks = TransactionWatch(connection, functools.partial(_end_transaction, connection))
+        connection.picomq_tasks.add(task)
+    if task.needs_release:
+        _held.get().add(task)
+
+
+def _end_transaction(connection: Any, tasks: list[HeldTask], end: TransactionEnd) -> None:
+    for task in tasks:
+        task.connections.remove(connection)
+    waiting = [task for task in tasks if not task.is_released and not task.is_cancelled]
+    if end == "rolled back":
+        _cancel(waiting)
+    elif end == "committed":
+        committed = [task for task in waiting if not task.connections]
+        _warn_if_overdue(committed, "before the commit")
+        _release([task for task in committed if task.needs_release])
+
+
+def _cancel(tasks: list[HeldTask]) -> None:
+    _warn_if_overdue(tasks, "despite the rollback")
+    refs_by_queue: dict[tuple[TaskQueues, str], list[str]] = {}
+    for task in tasks:
+        task.is_cancelled = True
+        _held.get().remove(task.ref)
+        refs_by_queue.setdefault((task.queues, task.queue_name), []).append(task.ref)
+    cancel_tasks(refs_by_queue)
 
 
 def release_now(ref: object) -> None:
@@ -153,12 +161,7 @@ def _find_releasable(ref: object) -> HeldTask | None:
 
 def _waits_for_other_thread(task: HeldTask) -> bool:
     own = db.connections.all(initialized_only=True)
-    callbacks = [_callback_of(connection) for connection in list(task.connections) if connection not in own]
-    return any(callback is not None and task.ref in callback.tasks_by_ref for callback in callbacks)
-
-
-def _callback_of(connection: Any) -> _CommitCallback | None:
-    return next((callback for _, callback, _ in connection.run_on_commit if isinstance(callback, _CommitCallback)), None)
+    return any(connection not in own for connection in list(task.connections))
 
 
 def _release(tasks: list[HeldTask]) -> None:
@@ -188,15 +191,15 @@ def _release_in_queue(queues: TaskQueues, name: str, tasks_by_ref: dict[str, Hel
     return None
 
 
-def _warn_if_overdue(tasks: list[HeldTask]) -> None:
+def _warn_if_overdue(tasks: list[HeldTask], when: str) -> None:
     now = current_time()
     if overdue := [task for task in tasks if task.due_at < now]:
         first = overdue[0]
         text = (
             "queue %s: a transaction has outlasted the backend's commit_wait of %g s, so %d of its tasks, such as %s, "
-            "may have run before the commit; raise that option, or use shorter transactions"
+            "may have run %s; raise that option, or use shorter transactions"
         )
-        log.warning(text, first.queue_name, first.queues.options.commit_wait, len(overdue), first.ref)
+        log.warning(text, first.queue_name, first.queues.options.commit_wait, len(overdue), first.ref, when)
 
 
 @functools.cache

@@ -18,7 +18,7 @@ from .options import BackendOptions
 OUTAGE_PAUSE_SECONDS = 0.5
 #: The `retryTag` of a job that is still in the delay that it was sent with.
 FIRST_DELAY_TAG = "delayed-0"
-RETRIES_PER_REQUEST = 100
+CHANGES_PER_REQUEST = 100
 
 _by_alias: dict[str, TaskQueues] = {}
 
@@ -64,16 +64,22 @@ class TaskQueues:
 
         It has no effect on a job that has been delivered, so it neither shortens a backoff nor redrives a dead letter.
         """
+        # With one key, the server takes them in turn. A waiting worker could otherwise get a later task first.
+        return self._change_jobs(f"{queue_path(name)}/retries", refs, {"tag": FIRST_DELAY_TAG, "key": "commit"})
+
+    def cancel_in_first_delays(self, name: str, refs: list[str]) -> Iterator[str]:
+        """Like `end_first_delays`, and with the same rights, but it cancels the jobs."""
+        return self._change_jobs(f"{queue_path(name)}/cancels", refs, {"tag": FIRST_DELAY_TAG, "state": "delayed"})
+
+    def _change_jobs(self, path: str, refs: list[str], members: dict[str, str]) -> Iterator[str]:
         while refs:
-            batch = refs[:RETRIES_PER_REQUEST]
-            # With one key, the server takes them in turn. A waiting worker could otherwise get a later task first.
-            body = encode_json({"requests": [{"ref": ref, "tag": FIRST_DELAY_TAG, "key": "commit"} for ref in batch]})
-            request = Request("POST", f"{queue_path(name)}/retries", body, JSON_HEADERS)
+            batch = refs[:CHANGES_PER_REQUEST]
+            request = Request("POST", path, encode_json({"requests": [{"ref": ref, **members} for ref in batch]}), JSON_HEADERS)
             responses = self.client._transport.call(request, lambda response: response.document("responses"))["responses"]
             # The request fails unless the server has handled at least one.
             left = [ref for ref, response in zip(batch, responses, strict=True) if response["status"] == "alone"]
             yield from (ref for ref in batch if ref not in left)
-            refs = left + refs[RETRIES_PER_REQUEST:]
+            refs = left + refs[CHANGES_PER_REQUEST:]
 
     def may_end_delays(self, name: str) -> bool:
         """Returns whether the token permits `end_first_delays`, and warns once if not. It counts as permitted until the server says no."""
@@ -90,7 +96,7 @@ class TaskQueues:
                 self._may_end_delays_by_name[name] = True
             elif error.code == "permission_denied":
                 self._may_end_delays_by_name[name] = False
-                text = "queue %s: the token may not retry jobs, so a task can run before its transaction commits; issue one with --op read"
+                text = "queue %s: the token may not retry jobs, so a task does not wait for its transaction; issue one with --op read"
                 log.warning(text, name)
 
     def prepare_for_worker(self, name: str, waits_in_outage: Callable[[], bool]) -> None:
