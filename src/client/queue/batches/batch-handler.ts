@@ -17,7 +17,17 @@ export interface JobBatch<Job = QueueMessage, Result = unknown> {
 }
 
 /**
- * Runs a batch of at least one job. The jobs that get no outcome through `batch` succeed if it returns, and fail if it throws. The value
- * that it returns is ignored.
+ * Runs a batch of at least one job. The jobs that get no outcome through `batch` succeed if it returns, and fail if it throws. Give
+ * results with `batch.succeed`. A value that the handler returns is no job's result, so `result()` then rejects for the jobs without one.
  */
 export type BatchHandler<Value = unknown> = (jobs: QueueMessage<Value>[], batch: JobBatch<QueueMessage<Value>>) => unknown;
+
+/** What a queue with schemas adds to a handler. */
+export interface BatchSchemas {
+  /** Called for each job before the handler. If it throws, the job fails alone, and the handler does not get it. */
+  parseJob(job: QueueMessage): void;
+  /** Whether a reader would reject a job's result if the handler gave none. */
+  needsResults(): boolean;
+}
+
+export type CheckedBatchHandler = BatchHandler & { readonly schemas?: BatchSchemas };

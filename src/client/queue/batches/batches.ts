@@ -21,7 +21,7 @@ import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import type { Delivery } from "../core/delivery.ts";
 import type { QueueMessage } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
-import type { BatchHandler } from "./batch-handler.ts";
+import type { CheckedBatchHandler } from "./batch-handler.ts";
 import { BatchRun } from "./batch-run.ts";
 
 /** A worker that asks for jobs has room for one more batch, but the other jobs of the same response may fill all further ones. */
@@ -70,7 +70,7 @@ export interface WorkerState {
 export interface BatchesDeps {
   readonly clock: ClientClock;
   readonly routes: Pick<QueueRoutes, "settle">;
-  readonly handler: BatchHandler;
+  readonly handler: CheckedBatchHandler;
   readonly settings: BatchSettings;
 }
 

@@ -19,14 +19,3 @@ export function setOutputCheck(job: QueueMessage, check: OutputCheck): void {
 export function outputCheckOf(job: QueueMessage): OutputCheck | undefined {
   return Reflect.get(job, OUTPUT_CHECK);
 }
-
-const NEEDS_RESULT = Symbol.for("picomq.needsResult");
-
-/** `needsResult` says whether a reader would reject the job's result if the handler gave none. */
-export function setResultNeed(job: QueueMessage, needsResult: () => boolean): void {
-  Object.defineProperty(job, NEEDS_RESULT, { value: needsResult, configurable: true });
-}
-
-export function needsResult(job: QueueMessage): boolean {
-  return Reflect.get(job, NEEDS_RESULT)?.() ?? false;
-}

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { z } from "zod";
+import { PermanentError } from "../../../../src/client/index.ts";
 import { deadErrors, QUIETLY, useSharedNode } from "./shared-node.ts";
 
 const { client, newQueue } = useSharedNode();
@@ -33,25 +34,35 @@ test("a handler that is not a function is refused", async () => {
   await expect(queue.workBatch({ size: 10 } as never)).rejects.toThrow("pass a function");
 });
 
-test("a job that gets no result ends as it does in work, and a warning names batch.succeed", async () => {
+test("a job that gets no result succeeds, and both a warning and its result name batch.succeed", async () => {
   const queue = await newQueue({ body: z.number(), result: z.number() });
-  const single = await queue.send(1);
-  await queue.work((() => {}) as never, QUIETLY);
   const batched = [await queue.send(2), await queue.send(3)];
   const warnings: string[] = [];
-  await queue.workBatch((jobs, _batch) => jobs.map((job) => job.data), { ...QUIETLY, onError: (error) => warnings.push(String(error)) });
+  await queue.workBatch((_jobs, _batch) => {}, { ...QUIETLY, onError: (error) => warnings.push(String(error)) });
   expect(warnings).toEqual([expect.stringContaining("call batch.succeed(job, result)")]);
-  for (const ref of [single, ...batched]) {
-    await expect(queue.job(ref).result()).rejects.toThrow(`invalid result in queue ${queue.name}`);
+  for (const ref of batched) {
+    await expect(queue.job(ref).result()).rejects.toThrow("call batch.succeed(job, result)");
     expect((await queue.job(ref).describe()).outcome).toBe("succeeded");
   }
 });
 
-test("a returned value causes no warning if the result is optional", async () => {
+test("an optional result is undefined if the handler returns nothing, and an error if it returns a value", async () => {
   const queue = await newQueue({ body: z.number(), result: z.number().optional() });
-  const ref = await queue.send(1);
   const warnings: unknown[] = [];
-  await queue.workBatch((jobs) => jobs.map((job) => job.data), { ...QUIETLY, onError: (error) => warnings.push(error) });
-  expect(warnings).toEqual([]);
-  expect(await queue.job(ref).result()).toBeUndefined();
+  const options = { ...QUIETLY, onError: (error) => warnings.push(error) };
+  const silent = await queue.send(1);
+  await queue.workBatch(() => {}, options);
+  expect([await queue.job(silent).result(), warnings]).toEqual([undefined, []]);
+  const returned = await queue.send(2);
+  await queue.workBatch((jobs) => jobs.map((job) => job.data), options);
+  const error = { name: "JobError", outcome: "succeeded", message: expect.stringContaining("batch.succeed") };
+  await expect(queue.job(returned).result()).rejects.toMatchObject(error);
+});
+
+test("a PermanentError counts for the only valid job of a batch", async () => {
+  const queue = await newQueue({ body: z.string() });
+  await client().queue(queue.name).send(1);
+  await queue.send("valid");
+  await queue.workBatch(() => Promise.reject(new PermanentError("no such address")), QUIETLY);
+  expect((await deadErrors(queue)).sort()).toEqual([expect.stringContaining("invalid body"), "no such address"]);
 });

@@ -305,7 +305,7 @@ const OUTCOMES: readonly BatchScenario[] = [
     },
   },
   {
-    name: "each job has its own progress and result, and what the handler returns is ignored",
+    name: "each job has its own progress and result",
     async direct(stage) {
       await stage.send({ a: "succeed", silent: "nothing", b: "report" }, { output: true });
       const results = Promise.all([stage.job("a").result(), stage.job("silent").result()]);
@@ -314,6 +314,15 @@ const OUTCOMES: readonly BatchScenario[] = [
       const reports: unknown[] = [];
       await stage.job("b").result({ onProgress: (value) => reports.push(value) });
       assert.deepEqual(reports, ["b"]);
+    },
+  },
+  {
+    name: "a value that the handler returns fails no job, and the jobs without a result of their own say so",
+    async direct(stage) {
+      await stage.send({ a: "succeed", b: "return a value", c: "report" }, { output: true });
+      const { notes, reported } = await stage.work();
+      assert.deepEqual([notes, reported, await stage.job("a").result()], ["a b c", "warning", "a"]);
+      for (const name of ["b", "c"]) await assert.rejects(stage.job(name).result(), { outcome: "succeeded", message: /batch\.succeed/ });
     },
   },
   {

@@ -53,7 +53,8 @@ export class BatchScenarioWorker {
   async #handle(jobs: Job[], batch: JobBatch<Job>): Promise<unknown> {
     this.#notes.push(jobs.map((job) => job.json().name).join(" "));
     for (const job of jobs) await this.#perform(job, batch);
-    return jobs.map(() => ({ status: "rejected", reason: "this is ignored" }));
+    const returnsValue = jobs.some((job) => job.json().action === "return a value");
+    return returnsValue ? jobs.map(() => ({ status: "rejected", reason: "this is ignored" })) : undefined;
   }
 
   async #perform(job: Job, batch: JobBatch<Job>): Promise<unknown> {
@@ -61,6 +62,7 @@ export class BatchScenarioWorker {
     const { name, action } = job.json();
     switch (action) {
       case "nothing":
+      case "return a value":
         return;
       case "succeed":
         return batch.succeed(job, name);

@@ -50,7 +50,8 @@ class BatchScenarioWorker:
         self.notes.append(" ".join(job.json()["name"] for job in jobs))
         for job in jobs:
             self.perform(job, batch)
-        return [ValueError("this is ignored") for _ in jobs]
+        returns_value = any(job.json()["action"] == "return a value" for job in jobs)
+        return [ValueError("this is ignored") for _ in jobs] if returns_value else None
 
     def perform(self, job, batch):
         if self.first_job is None:
@@ -58,7 +59,7 @@ class BatchScenarioWorker:
             self.first_batch = batch
         name = job.json()["name"]
         match job.json()["action"]:
-            case "nothing":
+            case "nothing" | "return a value":
                 pass
             case "succeed":
                 batch.succeed(job, name)

@@ -28,6 +28,7 @@ from ..job import Job
 from ..lease_hold import hold_lease
 from ..leases import Lease
 from ..outcomes import Outcome, only_error_of
+from ..output import EncodedResult
 from .job_batch import JobBatch
 from .member import Member
 from .options import BatchHandler
@@ -36,6 +37,7 @@ from .options import BatchHandler
 CHECK_SECONDS_MAX = 1
 #: The most threads that store the results of one batch, and the most that report the starts of its jobs.
 RESULT_THREADS_MAX = 16
+NO_RESULT_GIVEN = "call batch.succeed(job, result) for each job, because the value that a handler of work_batch returns is ignored"
 
 
 class _BatchLease(Lease):
@@ -52,6 +54,7 @@ class _BatchHandling(Handling):
         self._cancellations = [member.job.cancelled for member in members]
         self.batch = JobBatch([], self._cancellation)
         self.has_handler_returned = False
+        self.has_returned_value = False
 
     def run_batch(self, handler: BatchHandler, jobs: list[Job]) -> None:
         """The hook gets the first job."""
@@ -73,7 +76,7 @@ class _BatchHandling(Handling):
 
     def _conclude(self, get_result: Callable[[], object]) -> object:
         try:
-            super()._conclude(get_result)
+            self.has_returned_value = super()._conclude(get_result) is not None
             self.has_handler_returned = True
         finally:
             self.batch._end()
@@ -97,6 +100,8 @@ class BatchAttempt(Attempt):
         self._has_waited = has_waited
         #: The members that still had their leases at the start.
         self._started: list[Member] = []
+        #: The number of jobs that the handler has got.
+        self._job_count = 0
         self._has_reported_starts = False
         #: In an outage, these keep the jobs from each waiting out the same time limit in turn.
         self._has_abandoned_result = False
@@ -121,13 +126,14 @@ class BatchAttempt(Attempt):
     def run(self) -> Outcome | None:
         """Fills in `outcomes`. Returns None if the handler was abandoned meanwhile, so that `take_over` does that."""
         jobs = self._prepare_jobs()
+        self._job_count = len(jobs)
         ending = Ending.of(lambda: self._batch_handling.run_batch(self._handler, jobs) if jobs else None)
         if ending.error is not None:
             self._errors.append(ending.error)
         if isinstance(ending.error, Abandoned):
             self._leave_abandoned_attempt()
             return None
-        self._assign_endings(ending.error, job_count=len(jobs))
+        self._assign_endings(ending.error)
         self._run_members()
         self._free_locals()
         return Outcome("ack", self.lease)
@@ -136,7 +142,7 @@ class BatchAttempt(Attempt):
         ending: Ending[object] = Ending.of(self.handling.take_over)
         assert ending.error is not None
         self._errors.append(ending.error)
-        ending.error = self._error_for_all(ending.error, job_count=len(self._started))
+        ending.error = self._error_for_all(ending.error)
         outcomes = {}
         for member in self._started:
             member.lease.stop_handler.set()
@@ -147,7 +153,7 @@ class BatchAttempt(Attempt):
         if any(outcome.kind != "release" for outcome in outcomes.values()):
             hold_lease(self.lease, self._message, self.handling, would_delay_stop)
         if (late_ending := self.handling.take_late_ending()) is not None:
-            self._assign_endings(late_ending.error, job_count=len(self._started))
+            self._assign_endings(late_ending.error)
             self._run_members()
         else:
             for member, outcome in outcomes.items():
@@ -188,12 +194,15 @@ class BatchAttempt(Attempt):
         start_in_thread(check)
         has_ended.wait(CHECK_SECONDS_MAX)
 
-    def _assign_endings(self, error: BaseException | None, *, job_count: int) -> None:
+    def _assign_endings(self, error: BaseException | None) -> None:
         given = self._batch_handling.batch._end()
         has_hook_failed = error is not None and self._batch_handling.has_handler_returned
         common: Ending[object] = Ending()
         common.value = None
-        common.error = None if error is None else self._error_for_all(error, job_count=job_count)
+        common.error = None if error is None else self._error_for_all(error)
+        if error is None and self._batch_handling.has_returned_value:
+            common.value = EncodedResult(None, NO_RESULT_GIVEN)
+            self._warn_of_missing_results([member for member in self._started if member.job not in given])
         for member in self._started:
             ending = given.pop(member.job, common)
             member.ending = common if has_hook_failed and ending.error is None else ending
@@ -201,11 +210,16 @@ class BatchAttempt(Attempt):
                 self._errors.append(ending.error)
 
     @staticmethod
-    def _error_for_all(error: BaseException, *, job_count: int) -> BaseException:
-        if job_count == 1 or not isinstance(only_error_of(error), PermanentError):
+    def _warn_of_missing_results(members: list[Member]) -> None:
+        """One warning is enough for a batch."""
+        if first := next((member for member in members if member.output is not None), None):
+            first.lease.warn(f"job {first.lease.ref} succeeds without a result; {NO_RESULT_GIVEN}")
+
+    def _error_for_all(self, error: BaseException) -> BaseException:
+        if self._job_count == 1 or not isinstance(only_error_of(error), PermanentError):
             return error
         ordinary = RuntimeError(
-            f"a PermanentError for {job_count} jobs is an ordinary failure; use batch.fail to say which job is at fault"
+            f"a PermanentError for {self._job_count} jobs is an ordinary failure; use batch.fail to say which job is at fault"
         )
         ordinary.__cause__ = only_error_of(error)
         return ordinary.with_traceback(error.__traceback__)
