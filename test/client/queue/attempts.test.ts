@@ -136,28 +136,31 @@ describe("a result", () => {
     await server.clock.advance(1000);
     await server.deliver("0.2", WITH_OUTPUT);
     await server.stop();
-    await server.clock.advance(20_000);
+    await server.clock.advance(70_000);
     expect(server.outcomes.sort()).toEqual(["release 0.2", "retry 0.1 0"]);
   });
 
   const NOT_STORED = expect.stringContaining("the job is not acknowledged");
 
   test.each([
-    [5000, false],
-    [15_000, true],
-  ])("is retried for 10 s after a stop, and its attempt fails if that does not help: an outage of %d ms", async (outageMs, isGivenUp) => {
-    const server = new ScriptedQueue().work(() => 7);
-    server.outputReply = 503;
-    await server.deliver("0.1", WITH_OUTPUT);
-    await server.stop();
-    await server.clock.advance(4000);
-    expect(server.outcomes).toEqual([]);
-    await server.clock.advance(outageMs - 4000);
-    server.outputReply = null;
-    await server.clock.advance(2000);
-    expect([server.outcomes, server.end]).toEqual([[isGivenUp ? "retry 0.1 0" : "ack 0.1"], "resolved"]);
-    expect(server.errors.some((error) => error.includes("the job is not acknowledged"))).toBe(isGivenUp);
-  });
+    [55_000, false],
+    [65_000, true],
+  ])(
+    "is retried for a minute after a stop, and its attempt fails if that does not help: an outage of %d ms",
+    async (outageMs, isGivenUp) => {
+      const server = new ScriptedQueue().work(() => 7);
+      server.outputReply = 503;
+      await server.deliver("0.1", WITH_OUTPUT);
+      await server.stop();
+      await server.clock.advance(4000);
+      expect(server.outcomes).toEqual([]);
+      await server.clock.advance(outageMs - 4000);
+      server.outputReply = null;
+      await server.clock.advance(2000);
+      expect([server.outcomes, server.end]).toEqual([[isGivenUp ? "retry 0.1 0" : "ack 0.1"], "resolved"]);
+      expect(server.errors.some((error) => error.includes("the job is not acknowledged"))).toBe(isGivenUp);
+    },
+  );
 
   test("is given up at the retry limits, which fails the attempt", async () => {
     const server = new ScriptedQueue().work(() => 7, { retry: { totalMs: 3000 } });

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { StreamError } from "../../../src/client/core/errors/stream-error.ts";
 import { RetryBudget, type RetryOptions } from "../../../src/client/core/retry.ts";
 import { OutageRetrier } from "../../../src/client/queue/core/outage-retrier.ts";
+import { StopLimit } from "../../../src/client/queue/core/stop-limit.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 const DISK_FULL = new StreamError("unavailable", "the disk is full").with({ retryAfterMs: 1000 }, { isRetryable: true });
@@ -22,7 +23,7 @@ class Writes {
     const retrier = new OutageRetrier({
       transport: { seams, budget },
       retry: { attemptsMax: Number.POSITIVE_INFINITY, totalMs: Number.POSITIVE_INFINITY, pauseMsMax: 1000, ...limits },
-      stoppedAtMs: () => null,
+      stop: new StopLimit(this.clock),
       reportAfterMs: 0,
       retriesUnexplainedErrors: false,
       onOutage: () => {},

@@ -21,7 +21,7 @@ from picomq_client._worker.handling import Handling
 lease_hold.TERM_SECONDS_MAX = float(os.environ.get("TERM_SECONDS", "60"))
 supervisor_link.EXIT_SECONDS_MAX = float(os.environ.get("EXIT_SECONDS", "60"))
 signals.EXIT_SECONDS_MAX = supervisor_link.EXIT_SECONDS_MAX
-retry_rules.STOP_RETRY_SECONDS = float(os.environ.get("STOP_RETRY_SECONDS", "10"))
+retry_rules.STOP_RETRY_SECONDS = float(os.environ.get("STOP_RETRY_SECONDS", "60"))
 hung_refs = set()
 if "ONLY_HANGS_TIME_OUT" in os.environ:
     Handling._has_timed_out = lambda handling: handling._lease.ref in hung_refs

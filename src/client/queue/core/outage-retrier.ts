@@ -7,9 +7,8 @@ import { isStreamError, type StreamError, type StreamErrorCode } from "../../cor
 import type { RetryOptions } from "../../core/retry.ts";
 import type { Transport } from "../../http/transport.ts";
 import { type RetriedWrite, SharedRetries } from "./shared-retries.ts";
+import type { StopLimit } from "./stop-limit.ts";
 
-/** How long a worker that is stopping retries its last requests. The leases then expire, and the jobs are delivered again. */
-const STOP_RETRY_MS = 10_000;
 /** The errors that a retry cannot fix. Any other error may be temporary, so the worker does not give up a result or a step for it. */
 const REJECTIONS: readonly StreamErrorCode[] = [
   "bad_request",
@@ -32,8 +31,7 @@ const NON_PICO_RESPONSES: readonly StreamErrorCode[] = ["request_failed", "malfo
 export interface OutageRetrierDeps {
   readonly transport: Transport;
   readonly retry: RetryOptions;
-  /** Returns the monotonic time at which the worker was told to stop, or null. */
-  readonly stoppedAtMs: () => number | null;
+  readonly stop: StopLimit;
   /** An outage is reported once it has lasted this long. */
   readonly reportAfterMs: number;
   /** Whether to also retry errors that are not marked as retryable but may be temporary: a 500, and `NON_PICO_RESPONSES`. */
@@ -53,7 +51,7 @@ export class OutageRetrier {
     this.#shared = new SharedRetries(() => deps.transport.budget(pauses));
   }
 
-  /** Retries `attempt` until it succeeds. Throws its last error at the retry limits, or after `STOP_RETRY_MS` if the worker is stopping. */
+  /** Retries `attempt` until it succeeds. Throws its last error at the retry limits, or at that of a worker that is stopping. */
   repeat<T>(attempt: () => Promise<T>): Promise<T> {
     return this.#repeat(attempt, null, undefined);
   }
@@ -77,7 +75,7 @@ export class OutageRetrier {
         } catch (error) {
           const nowMs = transport.seams.clock.monotonicMs();
           firstFailureMs ??= nowMs;
-          if (this.#isStopOver(firstFailureMs)) throw error;
+          if (this.deps.stop.givesUp(firstFailureMs)) throw error;
           if (queue !== null && isStreamError(error) && error.isRetryable) {
             write ??= { queue, signal, isOutOfTime: () => this.#isOutOfTime(nowMs) };
             this.#shared.noteFailure(write, error);
@@ -104,16 +102,9 @@ export class OutageRetrier {
     this.#successCount += 1;
   }
 
-  /** Whether the worker is stopping, and has retried a request for long enough. */
-  #isStopOver(firstFailureMs: number): boolean {
-    const stoppedAtMs = this.deps.stoppedAtMs();
-    const nowMs = this.deps.transport.seams.clock.monotonicMs();
-    return stoppedAtMs !== null && nowMs > Math.max(stoppedAtMs, firstFailureMs) + STOP_RETRY_MS;
-  }
-
   #isOutOfTime(firstFailureMs: number): boolean {
     const { totalMs = Number.POSITIVE_INFINITY } = this.deps.retry;
-    return this.#isStopOver(firstFailureMs) || this.deps.transport.seams.clock.monotonicMs() > firstFailureMs + totalMs;
+    return this.deps.stop.givesUp(firstFailureMs) || this.deps.transport.seams.clock.monotonicMs() > firstFailureMs + totalMs;
   }
 
   #retryableIfUnexplained(error: unknown): unknown {
@@ -124,7 +115,7 @@ export class OutageRetrier {
 
   /** Like `repeat`, for a request that a stopping worker does not need, such as a poll. If it fails after the stop, this returns null. */
   repeatUntilStop<T>(attempt: () => Promise<T>): Promise<T | null> {
-    return this.repeat(() => attempt().catch((error: unknown) => (this.deps.stoppedAtMs() === null ? Promise.reject(error) : null)));
+    return this.repeat(() => attempt().catch((error: unknown) => (this.deps.stop.isStopped ? null : Promise.reject(error))));
   }
 }
 

@@ -54,7 +54,7 @@ class WorkingMethods(QueueBase, Generic[Body]):
 
         Raises:
             PicoError: The queue does not exist, the token is not accepted, or an outcome could not be reported during a stop. A
-                stop retries a job's result for 10 s, and its outcome for another 10 s.
+                stop retries an outcome for a minute.
         """
         run_worker(self._transport, {self.name: handler}, options)
 
@@ -70,7 +70,8 @@ class WorkingMethods(QueueBase, Generic[Body]):
         """Like `work`, but calls `handler` with a list of jobs and a `JobBatch`.
 
         The jobs succeed if it returns, and are retried if it raises, except for those that it has passed to `batch.fail` or
-        `batch.succeed`. What it returns is ignored. A job that has failed gets a batch of its own from then on. The jobs have no steps.
+        `batch.succeed`. A value that it returns is no job's result, so `result` then raises for the jobs that have not got one.
+        A job that has failed gets a batch of its own from then on. The jobs have no steps.
 
         Args:
             size: The most jobs in a batch, from 1 to 1,000. The default is 100.

@@ -92,7 +92,7 @@ class Keeper:
     def _repeat(self, attempt: Callable[[], None]) -> None:
         """Each attempt takes the leases that have become due meanwhile."""
         try:
-            self._retries.repeat(attempt)
+            self._retries.repeat_extension(attempt)
         except PicoError as error:
             # During a stop, the retries of an outage end too.
             if self._retries.stopped_at is not None:

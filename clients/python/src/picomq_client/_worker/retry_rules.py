@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from typing import TypeVar
@@ -14,7 +15,10 @@ from .shared_retries import RetriedWrite, SharedRetries
 T = TypeVar("T")
 
 #: A worker that is stopping retries its last requests this long. The leases then expire, and the jobs are delivered again.
-STOP_RETRY_SECONDS = 10
+STOP_RETRY_SECONDS = 60
+#: A job's reports, its result and its outcome are sent one after another, and would each wait that long. So this limit applies to a request
+#: that first fails after another has been given up.
+LATE_RETRY_SECONDS = 10
 #: A failure to store output or steps is reported only after this long.
 STORING_QUIET_SECONDS = 2
 #: No retry changes these.
@@ -40,6 +44,7 @@ class RetryRules:
         self._transport = transport
         #: The monotonic time at which the worker began to stop, or None.
         self.stopped_at: float | None = None
+        self._first_given_up_at = math.inf
         self._has_connected = False
         self._outages = Outages(on_outage, quiet_seconds=0)
         # Creating the streams of output and steps needs the database, so those can fail while receives succeed.
@@ -52,6 +57,11 @@ class RetryRules:
     def repeat(self, attempt: Callable[[], T], is_wanted: Callable[[], bool] = lambda: True) -> T:
         """Retries through any outage, for as long as the request is wanted. During a stop, it raises the last error after a while."""
         return self._repeat(attempt, lambda error: self._is_outage(error) and is_wanted(), self._outages)
+
+    def repeat_extension(self, attempt: Callable[[], None]) -> None:
+        """Like `repeat`, but during a stop it gives up early, so that it does not shorten the retries of later outcomes."""
+        started_at = time.monotonic()
+        self.repeat(attempt, lambda: self.stopped_at is None or time.monotonic() - started_at < LATE_RETRY_SECONDS)
 
     def repeat_unless_rejected(self, queue: str, attempt: Callable[[], T], is_wanted: Callable[[], bool]) -> T:
         """Like `repeat`, for a request that stores a handler's work. It also outlasts a token that is not accepted for a while.
@@ -84,7 +94,15 @@ class RetryRules:
                 self._shared.remove(write)
 
     def _is_out_of_time(self, failing_seconds: float) -> bool:
-        return self.stopped_at is not None and min(failing_seconds, time.monotonic() - self.stopped_at) > STOP_RETRY_SECONDS
+        if self.stopped_at is None:
+            return False
+        now = time.monotonic()
+        is_late = now - failing_seconds >= self._first_given_up_at
+        limit = min(LATE_RETRY_SECONDS, STOP_RETRY_SECONDS) if is_late else STOP_RETRY_SECONDS
+        if min(failing_seconds, now - self.stopped_at) <= limit:
+            return False
+        self._first_given_up_at = min(self._first_given_up_at, now)
+        return True
 
     def _is_outage(self, error: PicoError) -> bool:
         if error.is_temporary or error.code == "internal":
@@ -94,7 +112,7 @@ class RetryRules:
 
     def _repeat(self, attempt: Callable[[], T], may_pass: Callable[[PicoError], bool], outages: Outages) -> T:
         def should_retry(error: PicoError, elapsed: float, _: float) -> bool:
-            if self._is_out_of_time(elapsed) or not may_pass(error):
+            if not may_pass(error) or self._is_out_of_time(elapsed):
                 return False
             outages.note_failure(error, elapsed)
             return True
