@@ -76,7 +76,7 @@ export interface TransactionStats extends Readonly<TransactionCounts> {
   readonly overdueCount: number;
 }
 
-interface Question extends TransactionName {
+interface Question extends TransactionName, Pick<Caller, "scope"> {
   readonly abortsOpen: boolean;
 }
 
@@ -134,7 +134,7 @@ export class Transactions {
     );
     this.#enlist = withHold(deps.holds, enlist);
     this.#ask = defineTargetCall(deps, "transaction outcome", coordinatorOf, async (coordinator, question: Question) =>
-      coordinator.outcomeOf(question, question.abortsOpen),
+      coordinator.outcomeOf(question, question.abortsOpen, { scope: question.scope }),
     );
     this.#listUnfinished = defineOwnerCall(deps, "transaction list", async ({ name }) =>
       (await host.get(name)).unfinished().map((entry) => this.#summarize(entry)),
@@ -166,10 +166,10 @@ export class Transactions {
 
   /**
    * Ends a transaction that a stream of this node has open. It goes through the coordinator, so that all participants get the same
-   * outcome. That is a commit if one has been decided already.
+   * outcome. That is a commit if one has been decided already. Throws `permission_denied` if an open one has streams outside `scope`.
    */
-  forceAbort(open: OpenTransactionInfo, clientGone?: AbortSignal): Promise<Outcome> {
-    return this.#resolve(heldIn(open), true, clientGone);
+  forceAbort(open: OpenTransactionInfo, clientGone?: AbortSignal, scope?: Caller["scope"]): Promise<Outcome> {
+    return this.#resolve(heldIn(open), { abortsOpen: true, scope }, clientGone);
   }
 
   /**
@@ -251,8 +251,12 @@ export class Transactions {
     return streamId === null ? null : ((await call(streamId, request, undefined, clientGone))?.result ?? null);
   }
 
-  async #resolve({ participants, epoch, ...name }: Held, abortsOpen: boolean, clientGone?: AbortSignal): Promise<Outcome> {
-    const outcome = (await this.#call(this.#ask, name.id, { ...name, abortsOpen }, clientGone)) ?? "abort";
+  async #resolve(
+    { participants, epoch, ...name }: Held,
+    terms: Omit<Question, keyof TransactionName>,
+    clientGone?: AbortSignal,
+  ): Promise<Outcome> {
+    const outcome = (await this.#call(this.#ask, name.id, { ...name, ...terms }, clientGone)) ?? "abort";
     if (outcome === "pending") return outcome;
     // The coordinator's own marker is ignored if this one comes first. Later batches are refused all the same, by their number.
     const marker = { producerId: name.producerId, epoch, number: name.number, isCommit: outcome === "commit" };
@@ -267,7 +271,7 @@ export class Transactions {
     this.#heldBefore = new Set(held.keys());
     const failures: unknown[] = [];
     await mapConcurrently(overdue, CONCURRENT_QUESTIONS_MAX, (each) =>
-      this.#resolve(each, false).catch((error: unknown) => {
+      this.#resolve(each, { abortsOpen: false }).catch((error: unknown) => {
         if (!isPicoError(error)) throw error;
         failures.push(error);
       }),

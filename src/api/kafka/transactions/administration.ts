@@ -149,7 +149,10 @@ export async function describeProducers(
   return { topics };
 }
 
-/** Unlike in Kafka, the abort covers all partitions of the transaction, so it cannot tear one. It discards records, so it needs `trim`. */
+/**
+ * Unlike in Kafka, the abort covers all partitions of the transaction, so it cannot tear one. It discards records, so it needs `trim` on all
+ * of them.
+ */
 export async function writeTxnMarkers(
   body: RequestBody<"WriteTxnMarkers">,
   call: TransactionCall,
@@ -158,6 +161,8 @@ export async function writeTxnMarkers(
     body.markers.flatMap(({ topics }) => topics),
     (topic) => topic.partitionIndexes,
   );
+  const { grant } = call.client;
+  const scope = grant === null || grant.allowsUnder("trim", "/") ? undefined : grant.streamsAllowing("trim");
   const abort = async (marker: Marker, topic: string, partitionIndex: number) => {
     try {
       if (marker.transactionResult) throw new KafkaError("INVALID_REQUEST", "only its producer can commit a transaction");
@@ -165,7 +170,7 @@ export async function writeTxnMarkers(
       const open = producers.find(({ producerId }) => producerId === BigInt(marker.producerId))?.open ?? null;
       if (open === null) return { partitionIndex };
       if (open.producerEpoch !== marker.producerEpoch) return { partitionIndex, errorCode: ERROR_CODES.INVALID_PRODUCER_EPOCH };
-      const outcome = await call.context.transactions.forceAbort(open, call.client.signal);
+      const outcome = await call.context.transactions.forceAbort(open, call.client.signal, scope);
       return { partitionIndex, errorCode: outcome === "commit" ? ERROR_CODES.INVALID_TXN_STATE : ERROR_CODES.NONE };
     } catch (error) {
       return { partitionIndex, errorCode: toKafkaError(call.context, error).errorCode };

@@ -236,7 +236,7 @@ export class QueueAccess {
   checkSettings(before: QueueSettings | null, settings: QueueSettings, exists: (name: string) => boolean): void {
     const { source, deadLetters, trim, finishedJobs } = settings;
     this.requireAll(["read", "create"], source);
-    if (finishedJobs && finishedJobs !== before?.finishedJobs) this.#checkFinishedJobs(source, finishedJobs);
+    if (finishedJobs && finishedJobs !== before?.finishedJobs) this.#checkFinishedJobs(source, finishedJobs, exists(finishedJobs));
     const isNewQueue = before === null;
     const createsSource = isNewQueue && !exists(source);
     if (trim && before?.trim !== true && !createsSource) this.require("trim", source);
@@ -247,11 +247,22 @@ export class QueueAccess {
     if (this.grant?.mayCopySubjects === false && deadLetters !== defaultDeadLetters(source)) {
       throw this.grant.refusal("cannot choose deadLetters, because dead letters keep their subjects; leave it out, or use a stored token");
     }
-    this.require("append", deadLetters);
+    this.requireAll(permissionsToFill(exists(deadLetters)), deadLetters);
   }
 
-  #checkFinishedJobs(source: string, target: string): void {
-    const streams = [{ prefix: outputDirectory(source) }, { exact: target }];
-    this.grant?.requireAll(["append"], streams, "have the results of jobs copied to finishedJobs");
+  #checkFinishedJobs(source: string, target: string, hasTarget: boolean): void {
+    const { grant } = this;
+    if (grant === null) return;
+    const purpose = "have the results of jobs copied to finishedJobs";
+    const outputs = { prefix: outputDirectory(source) };
+    // If the token covers neither, one refusal names both.
+    grant.requireAll([], [outputs, { exact: target }], purpose);
+    grant.requireAll(permissionsToFill(hasTarget), [{ exact: target }], purpose);
+    grant.requireAll(["view"], [outputs], purpose);
   }
+}
+
+/** A queue creates the stream for its dead letters or finished jobs if that is missing. */
+function permissionsToFill(hasStream: boolean): readonly Permission[] {
+  return hasStream ? ["append"] : ["append", "create"];
 }

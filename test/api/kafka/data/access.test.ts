@@ -40,7 +40,7 @@ async function allowedOn(client: RawKafkaClient, topic: string): Promise<string[
 }
 
 test.each([
-  ["append", ["produce"]],
+  ["append", ["produce", "list"]],
   ["read", ["fetch", "list"]],
   ["head", ["list"]],
   ["trim", ["delete"]],

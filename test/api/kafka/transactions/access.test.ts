@@ -69,6 +69,22 @@ test("a token for other streams can neither fence an id nor see it, and an abort
   expect(await new RawProducer(stranger, 2, "shared").init()).toBe(DENIED);
 });
 
+test("an abort by force needs trim on every topic of the transaction", async () => {
+  const client = await clientWith("/");
+  const producer = new RawProducer(client, 1, "two topics");
+  await producer.init();
+  expect([await producer.send("a", 0, client, "acme.orders"), await producer.add([0], "other.orders")]).toEqual(["NONE", ["NONE"]]);
+  const abortWith = async (prefix: string) => {
+    const marker = { ...producer.identity, topics: [{ name: "acme.orders", partitionIndexes: [0] }] };
+    const { markers } = await (await clientWith(prefix, { ops: ["trim"] })).request("WriteTxnMarkers", 1, { markers: [marker] });
+    return errorNameOf(markers[0]?.topics[0]?.partitions[0]?.errorCode);
+  };
+  expect(await abortWith("/acme/")).toBe("TOPIC_AUTHORIZATION_FAILED");
+  expect(await producer.send("b", 0, client, "acme.orders")).toBe("NONE");
+  expect(await abortWith("/")).toBe("NONE");
+  expect(await readSettled(client, 0, "acme.orders")).toEqual([]);
+});
+
 test.each([1, 2] as const)("in version %i, a token for other streams cannot write with an id whose epoch it knows", async (protocol) => {
   const [client, stranger] = [await clientWith("/acme/"), await clientWith("/other/")];
   const producer = new RawProducer(client, protocol, `known ${protocol}`);
