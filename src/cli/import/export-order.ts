@@ -8,8 +8,8 @@ import { type ExportedSource, identifySource, type SurveyDeps, type SurveyedFile
 import { KeyLayout, type Placement } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
 import { ReusedPositions } from "./exports/positions.ts";
-import { mayAnyOverlap, mayOverlap } from "./exports/repeated-rows.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
+import { mayAnyOverlap, mayOverlap } from "./repeated-rows.ts";
 import { areAsExported, groupByOverlap, rejectContradiction, type SortDeps, sortGroup, sortTable, type Times } from "./sorted-sources.ts";
 import { invalidOperand, isInOwnTable, ownTableOf, type Source, streamDirectoryOf } from "./sources.ts";
 

@@ -3,7 +3,6 @@ import { BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import type { KeyLayout } from "./exports/key-layout.ts";
 import { bySegment, byTime } from "./exports/origin-order.ts";
 import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
-import { hasPositions } from "./exports/repeated-rows.ts";
 import { formatOfName } from "./file-format.ts";
 import { NoExport } from "./input/exported-row.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
@@ -43,6 +42,11 @@ export interface SurveyDeps {
   readonly scanner: RecordScanner;
   /** Reports the share of the files that has been read. */
   readonly onSurveyed: (fraction: number) => void;
+}
+
+/** Without its segment and its `seq`, a row cannot be told from another record with the same content. */
+export function hasPositions({ missing }: Pick<SurveyedFile, "missing">): boolean {
+  return !missing.has("segment") && !missing.has("seq");
 }
 
 /** Returns the source as it must be read, and the origin of its first row if it is an export. Throws `InvalidFile`. */

@@ -9,7 +9,6 @@ import { formatCount } from "../../lib/format-count.ts";
 import type { SurveyedFile } from "./export-survey.ts";
 import { bySegment, byTime, type StartTimes, withCorrectedTime } from "./exports/origin-order.ts";
 import { type Contradiction, ContradictionFinder, type ReusedPositions } from "./exports/positions.ts";
-import { mayOverlap, type RowsOfFile, withoutRepeats } from "./exports/repeated-rows.ts";
 import type { RowSorter, SortedRow } from "./exports/row-sorter.ts";
 import type { FileRange } from "./file-parts.ts";
 import type { ImportedSources } from "./imported-sources.ts";
@@ -18,6 +17,7 @@ import { InvalidFile } from "./input/invalid-file.ts";
 import type { RecordOrigin } from "./input/reader.ts";
 import type { ReaderChange } from "./input/reader-version.ts";
 import type { RecordScanner } from "./record-scanner.ts";
+import { mayOverlap, type RowsOfFile, withoutRepeats } from "./repeated-rows.ts";
 import type { Source } from "./sources.ts";
 
 const UNSORTED_NOTE =

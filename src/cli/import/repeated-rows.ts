@@ -3,14 +3,14 @@
  * one record if they have the same position, time and content, unless their paths show that they come from different streams. Pure.
  */
 import { basename, dirname } from "node:path";
-import { assert } from "../../../lib/assert.ts";
-import { ByteWriter } from "../../../lib/bytes.ts";
-import { writeRecord } from "../../../wire/pico-binary-batch.ts";
-import type { SurveyedFile } from "../export-survey.ts";
-import { READER_CHANGES } from "../input/reader-version.ts";
-import { ownTableOf, type Source, streamDirectoryOf } from "../sources.ts";
-import { byTime } from "./origin-order.ts";
-import type { Run, SortedRow } from "./row-sorter.ts";
+import { assert } from "../../lib/assert.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
+import { writeRecord } from "../../wire/pico-binary-batch.ts";
+import { hasPositions, type SurveyedFile } from "./export-survey.ts";
+import { byTime } from "./exports/origin-order.ts";
+import type { Run, SortedRow } from "./exports/row-sorter.ts";
+import { READER_CHANGES } from "./input/reader-version.ts";
+import { ownTableOf, type Source, streamDirectoryOf } from "./sources.ts";
 
 /** The name of an exported file or of a table's directory, with the id of its stream. */
 const NAME_WITH_STREAM_ID = /^(?:export|[0-9a-f]+)-(\d+)(?:-|$)/;
@@ -95,11 +95,6 @@ function contentHashOf(row: SortedRow): string {
   const encoded = new ByteWriter();
   writeRecord(encoded, row, false);
   return Bun.SHA256.hash(encoded.written(), "base64");
-}
-
-/** Without its segment and its `seq`, a row cannot be told from another record with the same content. */
-export function hasPositions({ missing }: Pick<SurveyedFile, "missing">): boolean {
-  return !missing.has("segment") && !missing.has("seq");
 }
 
 /** Both must differ, because users rename directories, and a topic's files have either its own id or that of a segment. */
