@@ -45,9 +45,27 @@ export function endOfZstdFrame(input: ZstdInput, start: number): number | null {
   return Number.POSITIVE_INFINITY;
 }
 
+/**
+ * Returns why the input is not a sequence of whole frames, or null if it is one. The decoder ignores other data after a frame, and even the
+ * first bytes of another.
+ */
+export function findZstdFramingProblem(input: ZstdInput): string | null {
+  for (let at = 0; at < input.sizeBytes; ) {
+    const end = endOfZstdFrame(input, at);
+    if (end === null) return `other data follows at byte ${at}`;
+    if (end > input.sizeBytes) return "unexpected end of file";
+    at = end;
+  }
+  return null;
+}
+
+export function zstdInputOf(bytes: Uint8Array): ZstdInput {
+  return { sizeBytes: bytes.length, read: (position, length) => bytes.subarray(position, position + length) };
+}
+
 /** Whether the bytes are exactly one frame, which needs no dictionary. */
 export function isOneZstdFrame(bytes: Uint8Array): boolean {
-  const input: ZstdInput = { sizeBytes: bytes.length, read: (position, length) => bytes.subarray(position, position + length) };
+  const input = zstdInputOf(bytes);
   if (littleEndian(input.read(0, MAGIC_BYTES)) !== MAGIC || (bytes[DESCRIPTOR_AT] ?? 0) & DICTIONARY_MASK) return false;
   return endOfZstdFrame(input, 0) === bytes.length;
 }

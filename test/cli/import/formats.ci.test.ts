@@ -40,6 +40,7 @@ describe("CSV", () => {
     ["a clean file", CLEAN],
     ["gzip", Bun.gzipSync(CLEAN)],
     ["gzip in two members", Buffer.concat([Bun.gzipSync(CLEAN.slice(0, 20)), Bun.gzipSync(CLEAN.slice(20))])],
+    ["gzip with padding", Buffer.concat([Bun.gzipSync(CLEAN), Buffer.alloc(512)])],
     ["zstd", Bun.zstdCompressSync(CLEAN)],
     ["zstd in two frames", Buffer.concat([Bun.zstdCompressSync(CLEAN.slice(0, 20)), Bun.zstdCompressSync(CLEAN.slice(20))])],
     ["a byte order mark", `\ufeff${CLEAN}`],
@@ -279,6 +280,11 @@ describe("CSV", () => {
     ["the gzip data cannot be decompressed", Bun.gzipSync(CLEAN).subarray(0, -10)],
     ["the zstd data cannot be decompressed (unexpected end of file)", Bun.zstdCompressSync(CLEAN).subarray(0, -10)],
     ["the zstd data cannot be decompressed (other data follows", Buffer.concat([Bun.zstdCompressSync(CLEAN), Buffer.from("10,a,b\n")])],
+    ["the zstd data cannot be decompressed (unexpected end", Buffer.concat([Bun.zstdCompressSync(CLEAN), Buffer.from("28b5", "hex")])],
+    [
+      "the gzip data cannot be decompressed (other data follows",
+      Buffer.concat([Bun.gzipSync(CLEAN), Buffer.alloc(4), Bun.gzipSync("10,a,b\n")]),
+    ],
     ["the file is compressed with xz; decompress it first", Buffer.from("fd377a585a000004", "hex")],
   ])("nothing is appended if %s", async (message, content, flags = "") => {
     expect(await importFile("a.csv", content, flags)).toEqual(rejected(`pico: a.csv: ${message}`));

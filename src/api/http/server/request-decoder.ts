@@ -8,6 +8,7 @@
 
 import { constants, createGunzip, createZstdDecompress, gunzipSync, zstdDecompressSync } from "node:zlib";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { findZstdFramingProblem, zstdInputOf } from "../../../lib/encoding/zstd-frame.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { KIB } from "../../../lib/units.ts";
@@ -136,9 +137,11 @@ async function decodeInto(output: Uint8Array | null, body: EncodedBody): Promise
   return sizeBytes;
 }
 
-/** The decoders skip what follows their data. */
+/** The decoders skip what follows their data, and that of zstd counts the first bytes of a further frame as decoded. */
 function rejectTrailingBytes(body: EncodedBody, decodedBytes: number): void {
   if (decodedBytes < body.bytes.length) throw undecodable(body, `other data follows at byte ${decodedBytes}`);
+  const problem = body.encoding === "zstd" ? findZstdFramingProblem(zstdInputOf(body.bytes)) : null;
+  if (problem !== null) throw undecodable(body, problem);
 }
 
 function undecodable({ encoding }: EncodedBody, error: unknown): PicoError {

@@ -2,7 +2,7 @@
 
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
-import { endOfZstdFrame } from "../../../lib/encoding/zstd-frame.ts";
+import { findZstdFramingProblem } from "../../../lib/encoding/zstd-frame.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import { compressionOf, MAGIC_BYTES } from "../../append/compression.ts";
@@ -30,6 +30,7 @@ export async function openDecompressed(path: string, signal?: AbortSignal, makeR
         target.append(chunk);
       }
     });
+    if (compression === "gzip") checkGzipPadding(source, decoder.bytesWritten);
     return target;
   } catch (error) {
     target[Symbol.dispose]();
@@ -40,12 +41,14 @@ export async function openDecompressed(path: string, signal?: AbortSignal, makeR
   }
 }
 
-/** The runtime's decoder ignores other data after a frame, even the first bytes of another. */
 function checkZstdFrames(file: InputFile): void {
-  for (let at = 0; at < file.sizeBytes; ) {
-    const end = endOfZstdFrame(file, at);
-    if (end === null) throw new Error("other data follows a frame");
-    if (end > file.sizeBytes) throw new Error("unexpected end of file");
-    at = end;
+  const problem = findZstdFramingProblem(file);
+  if (problem !== null) throw new Error(problem);
+}
+
+/** The decoder takes a zero byte after a member for padding, and stops there even if another member follows. */
+function checkGzipPadding(file: InputFile, start: number): void {
+  for (let position = start; position < file.sizeBytes; position += CHUNK_BYTES) {
+    if (file.read(position, CHUNK_BYTES).some((byte) => byte !== 0)) throw new Error(`other data follows at byte ${start}`);
   }
 }

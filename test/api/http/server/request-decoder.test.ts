@@ -85,7 +85,7 @@ describe.each(["gzip", "zstd"] as const)("%s", (encoding) => {
     const broken = wholes.flatMap((whole) => [
       whole.subarray(0, -1),
       whole.subarray(0, whole.length / 2),
-      Buffer.concat([whole, whole.subarray(0, 8)]),
+      ...[1, 2, 3, 4, 8].map((length) => Buffer.concat([whole, whole.subarray(0, length)])),
       Buffer.concat([whole, Buffer.from("\0more")]),
     ]);
     for (const body of [...broken, Buffer.from("plain text")]) {

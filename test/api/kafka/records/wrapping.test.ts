@@ -82,6 +82,14 @@ test.each<[string, Compression, Uint8Array]>([
   expect(decodeOrWrap(batch).records.length).toBe(4);
 });
 
+test.each(["gzip", "snappy", "lz4", "zstd"] as const)("a batch is rejected if the start of more %s follows its records", (codec) => {
+  const whole = compress(codec, PLAIN);
+  for (const length of [1, 2, 3, 4, 8]) {
+    const batch = withPayload(BATCH, codec, concatBytes([whole, whole.subarray(0, length)]));
+    expect(() => decodeOrWrap(batch)).toThrow(`cannot decompress the ${codec} record batch`);
+  }
+});
+
 test.each([
   [7, 5, true],
   [8, 4, false],
