@@ -39,7 +39,10 @@ export interface PicoRecordFields {
 /** When something happened: a `Date`, milliseconds since 1970, or RFC 3339 text with its zone. */
 export type EventTimeInput = Date | number | string;
 
-/** A record to append: a body alone, an object with a key, headers, body and event time, or a record that was read. */
+/**
+ * A record to append: a body alone, an object with a key, headers, body and event time, or a record that was read. If that has no
+ * event time, its timestamp becomes one.
+ */
 export type PicoRecordInput =
   | BytesInput
   | (PicoRecordFields & {
@@ -95,7 +98,8 @@ export function toNewRecord(input: PicoRecordInput, subject = "the record"): New
     headers: toHeaders(given.headers ?? [], subject),
     body: toNullable(given.body, `the body of ${subject}`, JSON_REMEDY),
   };
-  const eventTime = given.eventTimeMs ?? given.event_time ?? null;
+  // A record that was read gets a new timestamp, so its old one would otherwise be lost.
+  const eventTime = given.eventTimeMs ?? given.event_time ?? given.timestampMs ?? null;
   return checkSize(eventTime === null ? record : { ...record, eventTimeMs: toEventTime(eventTime, subject, wasRead(given)) }, subject);
 }
 

@@ -44,7 +44,7 @@ export function checkRecordMembers(record: JsonObject, at: string): void {
   }
 }
 
-/** Whether the record's position and times are as a read gives them. Nothing else tells it from a record with its sender's own `seq`. */
+/** Whether the record's position and times are as a read gives them. A record with its sender's own `seq` can look the same. */
 export function wasRead({ seq, timestamp, event_time: eventTime }: JsonObject): boolean {
   const isServerTime = isWholeNumber(timestamp, 0, TIMESTAMP_MS_MAX) && !isTooSmallForMs(timestamp);
   return isWholeNumber(seq) && isServerTime && isWholeNumber(eventTime ?? 0);

@@ -98,6 +98,26 @@ test("a record that was read is appended with its time, even one that looks like
   expect(await timesOf("again")).toEqual([1_700_000_000, 1_700_000_000]);
 });
 
+test("the timestamp of a record with a seq becomes its event time, unless it has one", async () => {
+  await createStream(cluster.first, "stamped");
+  const record = { seq: 17, key: "k", headers: [], body: "a" };
+  await postBatch("stamped", [
+    { ...record, timestamp: NOON_MS },
+    { ...record, timestamp: NOON_MS, event_time: NOON_MS + 1 },
+    { ...record, timestamp: NOON_MS + 2, event_time: null },
+  ]);
+  const stream = client.stream("/stamped");
+  const withOwnTimes = [
+    { ...record, timestampMs: NOON_MS + 3 },
+    { ...record, timestampMs: NOON_MS, eventTimeMs: NOON_MS + 4 },
+  ];
+  await stream.append(withOwnTimes);
+  await stream.append("without a time");
+  const { records } = await stream.read();
+  await stream.append(records.slice(-1));
+  expect(await timesOf("stamped")).toEqual([...[0, 1, 2, 3, 4].map((ms) => NOON_MS + ms), undefined, records.at(-1)?.timestampMs]);
+});
+
 test("the settings for Kafka's timestamps apply", async () => {
   await createStream(cluster.first, "limited", { "pico-partitions": "4" });
   const topic = client.topic("/limited");
