@@ -54,6 +54,7 @@ export function testContext(
     service,
     topics: fakeService("topics", { find: () => null, lookUp: () => null, reviewChange: async () => NO_EFFECTS }),
     retentionPreview: fakeService("retentionPreview", {}),
+    partitioners: fakeService("partitioners", {}),
     search: fakeService("search", { decoderFor: () => null }),
     schemas: fakeService("schemas", { lookUpFor: () => async () => new Map() }),
     files: fakeService("files", { status: async () => null, columnsOf: () => [] }),

@@ -20,6 +20,10 @@ export async function readLayoutWithHotKeys(name, signal) {
   return (await sendForJson(`${layoutPath(name)}?hotKeys=true`, { signal })).value;
 }
 
+export async function hasMixedPartitioners(name, signal) {
+  return (await sendForJson(`${layoutPath(name)}?partitioners=true`, { signal })).value.hasMixedPartitioners === true;
+}
+
 export async function readConfig(name, signal) {
   return (await sendForJson(configPath(name), { signal })).value;
 }

@@ -6,6 +6,7 @@ import { makeDecisionList } from "./decision-list.js";
 import { makeHotKeyTable } from "./hot-key-table.js";
 import { activeOf, colorsOf, formatOwner, nounOf, totalLoad } from "./layout.js";
 import { makePartitionGrid } from "./partition-grid.js";
+import { makePartitionerNotice } from "./partitioner-notice.js";
 import { makeRangeChart } from "./range-chart.js";
 import { makeSegmentTable } from "./segment-table.js";
 import { makeTrafficCharts } from "./traffic-charts.js";
@@ -17,15 +18,24 @@ export async function showLayoutView(container, { name, stream: topic, feed, sig
   const picture = isElastic ? makeRangeChart(name, signal) : makePartitionGrid(name);
   const lists = isElastic ? [makeSegmentTable(topic), makeDecisionList()] : [];
   const hotKeys = makeHotKeyTable();
+  const notices = isElastic ? [] : [makePartitionerNotice(name, signal)];
   const legend = element("ul", { class: "node-legend", "aria-label": "Nodes" });
   const title = element("h2", {}, isElastic ? "Key ranges over time" : "Partitions and their records per second");
-  container.append(element("section", { class: "panel" }, element("div", { class: "chart-head" }, title, legend), picture.node));
+  container.append(
+    element(
+      "section",
+      { class: "panel" },
+      element("div", { class: "chart-head" }, title, legend),
+      ...notices.map(({ node }) => node),
+      picture.node,
+    ),
+  );
   if (isElastic) container.append(hotKeys.node, element("div", { class: "topic-lists" }, ...lists.map(({ node }) => node)));
   container.append(makeTrafficCharts(name, { feed, signal }));
   const show = () => {
     const entries = legendOf(topic.layout);
     renderWhenChanged(legend, entries, () => entries.map(legendItem));
-    for (const part of [picture, hotKeys, ...lists]) part.show(topic.layout);
+    for (const part of [picture, hotKeys, ...notices, ...lists]) part.show(topic.layout);
   };
   topic.listen(show, signal);
   show();

@@ -1,4 +1,5 @@
 /** `pico topic describe`: prints a topic's settings, segments and latest decisions. */
+import type { TopicHandle } from "../../client/topic/handle.ts";
 import type { TopicLayout } from "../../client/topic/layout.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -6,6 +7,7 @@ import { type ClientSettings, readClientSettings } from "../connection/client-fl
 import { openStream, openTopic } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { printColumnNames } from "../streams/column-names.ts";
@@ -16,7 +18,10 @@ import { findTrimmingQueues } from "./trimming-queues.ts";
 
 const EXTENT_REQUESTS_MAX = 8;
 /** The command must stay useful while an owner does not respond. */
-const EXTENTS_WAIT_MS = 5000;
+const OWNERS_WAIT_MS = 5000;
+const MIXED_PARTITIONERS_NOTE =
+  "some keys are in the partitions that librdkafka chooses, and others in those of Java's and PicoMQ's clients, so a key that both write " +
+  "is in two partitions, and its records are not in order; set partitioner=murmur2_random in librdkafka's producers";
 
 export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
   name: "describe",
@@ -57,25 +62,38 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
       return 0;
     }
     const layout = await topic.describe({ activeOnly: !values.isOn("--all"), hotKeys: true });
-    const extents = await readExtents(client, layout, self.clock);
+    const [extents, hasMixedPartitioners] = await Promise.all([
+      readExtents(client, layout, self.clock),
+      layout.kind === "partitioned" ? checkPartitioners(topic, self.clock) : undefined,
+    ]);
     if (isJson) {
       const segments = layout.segments.map((segment) => ({ ...segment, start: null, next: null, ...extents.get(segment.id) }));
-      await printLines(self, [JSON.stringify({ ...json, ...layoutJson(layout), segments })]);
+      await printLines(self, [JSON.stringify({ ...json, ...layoutJson(layout), hasMixedPartitioners, segments })]);
       return 0;
     }
     const tables = [segmentTable(layout, extents), hotKeyTable(layout.hotKeys ?? []), decisionTable(layout.decisions)].filter(
       (table) => table.length > 0,
     );
     await printLines(self, [...lines, ...(layout.isClosed ? ["closed=true"] : []), ...tables.flatMap((table) => ["", ...table])]);
+    if (hasMixedPartitioners === true) printNote(self, MIXED_PARTITIONERS_NOTE);
     return 0;
   },
 };
+
+/** Returns undefined if the token may not read the records, or if their owners fail to respond in time. */
+async function checkPartitioners(topic: TopicHandle, clock: Clock): Promise<boolean | undefined> {
+  const deadline = new AbortController();
+  const timer = clock.schedule(OWNERS_WAIT_MS, () => deadline.abort());
+  const layout = await topic.describe({ partitioners: true, signal: deadline.signal }).catch(() => null);
+  timer.cancel();
+  return layout?.hasMixedPartitioners;
+}
 
 /** Only its owner knows where a segment ends. The result lacks the segments whose owners failed to respond in time. */
 async function readExtents(client: ClientSettings, layout: TopicLayout, clock: Clock): Promise<ReadonlyMap<number, SegmentExtent>> {
   const extents = new Map<number, SegmentExtent>();
   const deadline = new AbortController();
-  const timer = clock.schedule(EXTENTS_WAIT_MS, () => deadline.abort());
+  const timer = clock.schedule(OWNERS_WAIT_MS, () => deadline.abort());
   await mapConcurrently(layout.segments, EXTENT_REQUESTS_MAX, async ({ id }) => {
     const info = await openStream(client, layout.name, null, { segment: id })
       .head(deadline.signal)

@@ -29,6 +29,8 @@ export interface TopicLayout {
   readonly decisions: readonly TopicDecision[];
   /** Only with the option `hotKeys`. */
   readonly hotKeys?: readonly TopicHotKey[];
+  /** Whether some keys are in librdkafka's partitions, and others in those of this client. Only with the option `partitioners`. */
+  readonly hasMixedPartitioners?: boolean;
 }
 
 /** A key that carries more than half of the load of an overloaded segment. No split can spread its records. */
@@ -102,6 +104,7 @@ export function readLayout(body: Uint8Array): TopicLayout {
     segments: readObjects(document, "segments").map(readSegment),
     omittedSegments: readOptionalInteger(document, "omittedSegments") ?? 0,
     decisions: readObjects(document, "decisions").map(readDecision),
+    ...(typeof document.hasMixedPartitioners === "boolean" && { hasMixedPartitioners: document.hasMixedPartitioners }),
     ...(document.hotKeys !== undefined && { hotKeys: readObjects(document, "hotKeys").map(readHotKey) }),
   };
 }

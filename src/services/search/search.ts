@@ -4,6 +4,7 @@
  */
 
 import { hashKey, partitionOf } from "../../domain/key-hash.ts";
+import { librdkafkaPartitionOf } from "../../domain/librdkafka-partition.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
@@ -170,7 +171,7 @@ export class Search {
     const isElastic = Boolean(this.deps.metadata.view.topics.byName(name)?.scaling);
     const keyBytes = utf8Encoder.encode(key);
     const hash = hashKey(keyBytes);
-    const librdkafkaPartition = isElastic ? null : Bun.hash.crc32(keyBytes) % partitionCount;
+    const librdkafkaPartition = isElastic ? null : librdkafkaPartitionOf(keyBytes, partitionCount);
     const ranked = entries.map((entry) => {
       const { segmentId = 0, lo = 0, hi = 0 } = entry.segment ?? {};
       const isLikely = key === undefined || (isElastic ? lo <= hash && hash < hi : segmentId === partitionOf(hash, partitionCount));

@@ -77,6 +77,12 @@ export const Layout = t.Object(
     hotKeys: t.Optional(
       t.Array(HotKey, { description: "The keys that carry more than half of an overloaded segment's load. Only with `hotKeys=true`" }),
     ),
+    hasMixedPartitioners: t.Optional(
+      t.Boolean({
+        description:
+          "Whether some keys are in librdkafka's partitions, and others in those of Kafka's Java client. Only with `partitioners=true`",
+      }),
+    ),
     imports: t.Optional(t.Array(ImportProducer, { description: "Only with `imports=true`" })),
   },
   { $id: "TopicLayout" },

@@ -50,6 +50,20 @@ describeInBrowser("topics", () => {
   );
 
   test(
+    "a notice says that a topic has keys in librdkafka's partitions and in Java's",
+    async () => {
+      await createStream(dashboard.picoUrl, "/mixed", { "content-type": "text/plain", "pico-partitions": "8" });
+      const request = { method: "POST", headers: { "content-type": "text/plain", "pico-key": "order-1" }, body: "x" };
+      for (const query of ["", `?partition=${Bun.hash.crc32("order-1") % 8}`]) {
+        expect((await fetch(`${dashboard.picoUrl}/mixed${query}`, request)).status).toBe(200);
+      }
+      const page = await dashboard.open("#/streams/mixed");
+      await page.getByRole("status").filter({ hasText: "partitioner=murmur2_random" }).waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "an elastic topic is created, split and merged, and its chart links to each segment",
     async () => {
       const name = `/elastic${HOSTILE}`;

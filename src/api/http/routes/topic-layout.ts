@@ -36,6 +36,10 @@ const QUERY = {
     description: "`true` also lists the hot keys. They are named only to a token that may read the topic's records.",
     schema: Expecting("true, or absent", t.String({ pattern: "^(true)?$" })),
   },
+  partitioners: {
+    description: "`true` also samples the keys of the partitions for `hasMixedPartitioners`, if the token may read the topic's records.",
+    schema: Expecting("true, or absent", t.String({ pattern: "^(true)?$" })),
+  },
   imports: {
     description: "`true` also lists the producers of `pico import`, which needs the segments' owners to respond.",
     schema: Expecting("true, or absent", t.String({ pattern: "^(true)?$" })),
@@ -125,16 +129,18 @@ function readReshape(body: JsonObject): readonly number[] {
 }
 
 async function layoutOf(
-  { context: { topics }, listener }: StreamProtocol,
+  { context, listener }: StreamProtocol,
   { grant }: Exchange,
   name: string,
-  { state, hotKeys, imports }: QueryValues<typeof QUERY>,
+  { state, hotKeys, partitioners, imports }: QueryValues<typeof QUERY>,
 ): Promise<TopicLayout> {
+  const { topics } = context;
   const layout = await topics.describe(name, listener, state === "active");
   const mayRead = grant === null || grant.allows("view", name);
   return {
     ...layout,
     ...(hotKeys && { hotKeys: (await topics.hotKeysOf(layout.id, listener)).map((hotKey) => describeHotKey(hotKey, mayRead)) }),
+    ...(partitioners && mayRead && { hasMixedPartitioners: await context.partitioners.isMixed(name) }),
     ...(imports && { imports: await topics.importsOf(name, listener) }),
   };
 }

@@ -4,6 +4,7 @@
  */
 
 import { hashKey, partitionOf } from "../../../domain/key-hash.ts";
+import { librdkafkaPartitionOf } from "../../../domain/librdkafka-partition.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/units.ts";
@@ -26,7 +27,7 @@ export interface Partitioner {
 const JAVA: Partitioner = { hash: "murmur2", client: "Kafka's Java client", partitionOf: (key, count) => partitionOf(hashKey(key), count) };
 export const PARTITIONERS: readonly Partitioner[] = [
   JAVA,
-  { hash: "crc32", client: "librdkafka", partitionOf: (key, count) => Bun.hash.crc32(key) % count },
+  { hash: "crc32", client: "librdkafka", partitionOf: librdkafkaPartitionOf },
   { hash: "fnv1a", client: "Sarama", partitionOf: (key, count) => Math.abs(fnv1a(key) % count) },
 ];
 

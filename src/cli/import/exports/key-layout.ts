@@ -5,7 +5,9 @@
  * Rows keep their partitions unless PicoMQ's own hash had placed them for another shape. That hash must then place them again, because it
  * also places the records that are appended later.
  */
+
 import { HASH_SPACE, hashKey, partitionOf } from "../../../domain/key-hash.ts";
+import { librdkafkaPartitionOf } from "../../../domain/librdkafka-partition.ts";
 import { fingerprintOf, KEYS_MAX } from "../../append/key-rounds.ts";
 import type { RecordOrigin } from "../input/reader.ts";
 import type { StartTimes } from "./origin-order.ts";
@@ -159,7 +161,7 @@ export class KeyLayout {
     if (this.partitions === null) return;
     const fits = (count: number): boolean => partitionOf(hash, count) === span.id;
     if (!this.#fittingCounts.every(fits)) this.#fittingCounts = this.#fittingCounts.filter(fits);
-    this.#fitsLibrdkafka &&= Bun.hash.crc32(key) % this.partitions === span.id;
+    this.#fitsLibrdkafka &&= librdkafkaPartitionOf(key, this.partitions) === span.id;
     if (!this.#fitsGrowth || this.#fittingCounts.length > 0) return;
     let count = this.partitions;
     while (count > span.id && !fits(count)) count -= 1;
