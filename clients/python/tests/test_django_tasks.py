@@ -696,7 +696,7 @@ def test_a_result_follows_a_job_that_redrives_have_moved(pico, name, run):
 
 def test_a_move_is_stored_under_the_outputs_of_the_queues_own_source(configure, pico, name, run):
     pico.queue(f"{name}-failed").create()
-    configure(queue_settings={"source": f"/{name}-source", "dead_letters": f"/{name}-failed"})
+    configure(queues=(name,), queue_settings={"source": f"/{name}-source", "dead_letters": f"/{name}-failed"})
     result = run(fail, "ValueError", times=1)
     pico.queue(name).redrive()
     backend.work(until_empty=True)
