@@ -5,7 +5,8 @@
  *   bun bench/idle.ts [--settle 240] [--seconds 60] [--baseline CHECKOUT] [--json FILE]
  *
  * All servers idle at the same time. The runtime compiles and collects garbage for over three minutes after a start, so that time is reported
- * separately. Resident memory includes pages of the executable, which the kernel can drop; private memory does not.
+ * separately. Resident memory includes pages of the executable, which the kernel can drop; private memory does not. Each server
+ * runs a copy of its executable that is not cached, so its start includes reading that from the disk.
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -18,6 +19,7 @@ import { renderTable } from "./lib/report.ts";
 import { makeTempDirectory, removeDirectory, type ServerCommand, ServerProcess } from "./lib/server-process.ts";
 import { median } from "./lib/statistics.ts";
 import { ourServer } from "./lib/subjects.ts";
+import { makeUncachedCopy } from "./lib/uncached-copy.ts";
 
 interface IdleSubject {
   readonly id: string;
@@ -89,7 +91,10 @@ const directory = makeTempDirectory();
 const servers: { readonly id: string; readonly process: ServerProcess }[] = [];
 try {
   for (const { id, prepare } of subjects) {
-    servers.push({ id, process: await ServerProcess.start(await prepare(join(directory, id)), join(directory, `${id}.log`)) });
+    const { command, probe } = await prepare(join(directory, id));
+    const [executable = "", ...words] = command;
+    const uncached = { command: [await makeUncachedCopy(executable, directory), ...words], probe };
+    servers.push({ id, process: await ServerProcess.start(uncached, join(directory, `${id}.log`)) });
   }
   const results = await Promise.all(
     servers.map(async ({ id, process: { pid, readyMs } }) => ({
