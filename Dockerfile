@@ -44,9 +44,9 @@ WORKDIR /var/lib/pico
 VOLUME /var/lib/pico
 EXPOSE 4437 4438 9090 9092
 
-# BUN_BE_BUN makes the executable run a script. The empty environment keeps the request away from any configured proxy.
+# The executable runs the script first, which then exits. The empty environment keeps the request away from any configured proxy.
 HEALTHCHECK --interval=10s --timeout=10s --start-period=10m --retries=6 \
-  CMD ["env", "-i", "BUN_BE_BUN=1", "/usr/local/bin/pico", "/usr/local/lib/pico/health-check.js", "9090"]
+  CMD ["env", "-i", "BUN_OPTIONS=--preload=/usr/local/lib/pico/health-check.js", "/usr/local/bin/pico", "9090"]
 
 # No shell is involved, so `pico` is process 1 and receives SIGTERM.
 ENTRYPOINT ["pico"]

@@ -41,12 +41,12 @@ assets=(public .cache/packages)
 build() {
   local output="$1"
   shift
-  "$bun" build --compile --root=src "${assets[@]/#/--asset=}" --format=esm --splitting --sourcemap=inline \
+  "$bun" build --compile --root=src "${assets[@]/#/--asset=}" --format=esm --splitting \
     --no-compile-autoload-dotenv --no-compile-autoload-bunfig \
     --define 'process.env.NODE_ENV="production"' \
     --define "PICO_COMMIT=\"$commit\"" \
     --outfile="$output" "$@" "${entries[@]}"
-  # The source maps are embedded, so that stack traces name the source files. The separate copies are not needed.
+  # Source maps are embedded, so their separate copies are not needed.
   rm -f "$(dirname "$output")"/*.map
 }
 
@@ -68,17 +68,22 @@ platform_bun() {
 }
 
 mkdir -p dist
-trap 'rm -f dist/bytecode-order' EXIT
-# Bytecode avoids parsing at startup. The metafile lists the bundled modules, for the notices of a release.
-bytecode=(--bytecode)
-build dist/pico "${bytecode[@]}" --metafile=dist/bundle.json
-# A second build puts the bytecode of a node's startup side by side, so that the pages of the rest stay on disk: 5 MiB less memory.
-if "$bun" scripts/record-startup.ts dist/pico dist/bytecode-order; then
-  bytecode+=(--bytecode-order=dist/bytecode-order)
-  build dist/pico "${bytecode[@]}"
+trap 'rm -f dist/draft dist/bytecode-order' EXIT
+# Stack traces name the source files.
+source_maps=--sourcemap=inline
+# --trim removes Bun's own commands, such as its package manager and linter. They are 70 MB, with which a wheel barely fits PyPI's limit.
+# Bytecode avoids parsing at startup.
+optimizations=(--trim --bytecode)
+# The bytecode of a node's startup lies side by side, so that the pages of the rest stay on disk: 5 MiB less memory.
+# A draft finds out which functions those are. It builds in half the time without source maps and optimized bytecode.
+build dist/draft "${optimizations[@]}" --no-optimize-bytecode
+if "$bun" scripts/record-startup.ts dist/draft dist/bytecode-order; then
+  optimizations+=(--bytecode-order=dist/bytecode-order)
 else
   echo "compile.sh: a node did not start and stop here, so the bytecode of dist/pico is left unordered" >&2
 fi
+# The metafile lists the bundled modules, for the notices of a release.
+build dist/pico "$source_maps" "${optimizations[@]}" --metafile=dist/bundle.json
 [ $# -gt 0 ] || exit 0
 
 # Each platform has one Bun. That for x64 needs only SSE4.2, and uses AVX2 if the CPU has it.
@@ -92,11 +97,9 @@ for platform in "${platforms[@]}"; do
     cp dist/pico "dist/pico-$platform"
     continue
   fi
-  flags=(--target="bun-$platform" --compile-executable-path="$executable")
-  # Bytecode from another system is used only where the smoke test runs it before a release.
-  [[ $platform == darwin-* ]] || flags+=("${bytecode[@]}")
-  # With bytecode for nested functions too, the wheel would exceed PyPI's limit. Those are compiled at their first call instead.
-  [[ $platform != windows-* ]] || flags+=(--bytecode-depth=1)
+  flags=("$source_maps" --target="bun-$platform" --compile-executable-path="$executable")
+  # A build for another system is optimized only where `npm run release:smoke` can run it.
+  [[ $platform == darwin-* ]] || flags+=("${optimizations[@]}")
   build "dist/pico-$platform" "${flags[@]}"
   [ "$platform" != darwin-x64 ] || "$bun" scripts/release/remove-signature.ts "dist/pico-$platform"
 done

@@ -7,7 +7,7 @@
  * A whole release is made on Linux x64, so that its archive holds the build that the tests run. One platform alone can be built on any
  * Linux or macOS.
  */
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { writeArchive } from "./archive.ts";
@@ -80,16 +80,16 @@ mkdirSync(unfinished);
 await run("node", "scripts/pack.mjs", unfinished);
 await buildWheel(unfinished).catch((error: Error) => fail(error.message));
 await Promise.all(platforms.map((platform) => writeArchive(platform, unfinished)));
-for (const platform of platforms) await writeServerWheel(platform, unfinished).catch((error: Error) => fail(error.message));
+for (const platform of platforms) {
+  const wheel = await writeServerWheel(platform, unfinished).catch((error: Error) => fail(error.message));
+  const sizeProblem = findSizeProblem(wheel);
+  if (sizeProblem !== null) fail(sizeProblem);
+}
 const checksums = checksumsOf(unfinished);
 writeFileSync(join(unfinished, CHECKSUMS_NAME), checksums);
 renameSync(unfinished, RELEASE_DIRECTORY);
 
 const build = (await Bun.$`${OWN_BUILD} --version`.text()).trim();
 console.log(`\n${checksums}\n${build} is in ${RELEASE_DIRECTORY}`);
-for (const name of readdirSync(RELEASE_DIRECTORY).filter((file) => file.endsWith(".whl"))) {
-  const problem = findSizeProblem(join(RELEASE_DIRECTORY, name));
-  if (problem !== null) console.error(`release: ${problem}`);
-}
 if (onlyPlatform !== undefined) console.log(`It has only ${onlyPlatform}, so it cannot be published.`);
 else if (build.includes("-dirty")) console.log("The working tree has uncommitted changes, so do not publish this build.");

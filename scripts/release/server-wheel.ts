@@ -48,7 +48,7 @@ export async function writeServerWheel(
 function wheelFiles(platform: Platform, tag: string): ZipEntry[] {
   const files: ZipEntry[] = [
     { path: `${MANUAL_DIRECTORY}/README.md`, content: readFileSync(PAGE) },
-    // The OpenAPI documents are left out, because the largest wheel is close to PyPI's limit. The executable serves them.
+    // The OpenAPI documents are left out, because the executable serves them.
     ...Array.from(manualFiles(ROOT), ([path, content]) => ({ path: `${MANUAL_DIRECTORY}/${path}`, content })),
     { path: `${STEM}.data/scripts/${executableName(platform)}`, content: readFileSync(builtExecutable(platform)), isExecutable: true },
     { path: `${INFO_DIRECTORY}/licenses/LICENSE`, content: readFileSync(join(ROOT, "LICENSE")) },

@@ -1,5 +1,5 @@
 /**
- * Writes a ZIP file with libdeflate, whose best level saves 2.5% over the program `zip`. That keeps the largest wheel within PyPI's limit.
+ * Writes a ZIP file with libdeflate, whose best level saves 2.5% over the program `zip`.
  *
  * The layout is a local header and the data of each file, then a directory with a header for each file, and then the end record.
  * Numbers are little-endian. There is no ZIP64, so a size of 4 GiB or more throws.

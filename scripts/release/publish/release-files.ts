@@ -7,8 +7,8 @@ import { archiveName, PLATFORMS, type Platform, platformsIn } from "../platforms
 import { PublishError } from "./commands.ts";
 
 export const NPM_NAMES = ["picomq-client", "picomq"];
-/** PyPI's limit for a file, unless its administrators have raised it for the project. */
-export const WHEEL_BYTES_MAX = 100 * 1024 * 1024;
+/** A tenth below PyPI's limit of 100 MiB for a file, so that growth is noticed while there is still room for an urgent release. */
+export const WHEEL_BYTES_MAX = 90 * 1024 * 1024;
 
 /** A tag also has the version of glibc, musl or macOS, which follows from the build. */
 const WHEEL_TAGS: Readonly<Record<Platform, string>> = {
@@ -59,10 +59,10 @@ export function readReleaseFiles(directory: string): ReleaseFiles {
   return { all: [checksums, ...archives, ...npmPackages.map(({ tarball }) => tarball), ...wheels], npmPackages, wheels };
 }
 
-/** Returns null if PyPI takes a file of this size. */
+/** Returns null if the wheel is small enough. */
 export function findSizeProblem(wheel: string): string | null {
   const { size } = statSync(wheel);
   if (size <= WHEEL_BYTES_MAX) return null;
-  const remedy = "make it smaller, or ask PyPI for a higher limit and raise WHEEL_BYTES_MAX";
-  return `${wheel} has ${size} bytes, but PyPI takes at most ${WHEEL_BYTES_MAX}; ${remedy}`;
+  const remedy = "make it smaller, or raise WHEEL_BYTES_MAX";
+  return `${wheel} has ${size} bytes, but more than ${WHEEL_BYTES_MAX} is too close to PyPI's limit of 100 MiB; ${remedy}`;
 }

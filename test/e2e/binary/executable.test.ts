@@ -10,6 +10,8 @@ import { Value } from "@sinclair/typebox/value";
 import { version } from "../../../package.json";
 import { METRICS } from "../../../src/node/admin/metrics/definitions.ts";
 import { ActivityResponse } from "../../../src/node/admin/schemas/activity.ts";
+import { run as runInRoot } from "../../deploy/deploy-files.ts";
+import { imageInstruction } from "../../deploy/launch.ts";
 import { ANY_PORTS, ChildServer } from "../../support/child-server.ts";
 import { parsePrometheusText } from "../../support/prometheus-text.ts";
 
@@ -130,6 +132,25 @@ test("the executable contains the CSV and Parquet libraries, which it loads on d
   expect((await node.stop("SIGTERM")).exitCode).toBe(0);
   expect(results.filter(({ exitCode }) => exitCode !== 0)).toEqual([]);
   expect(results.at(-1)?.output).toBe('{"id":"1","name":"Ada"}\n');
+});
+
+test("a stack trace names the source files", async () => {
+  using directory = temporaryDirectory();
+  writeFileSync(join(directory.path, "trace.js"), "process.on = () => { console.log(new Error().stack); process.exit(0); };");
+  const { output } = await run(["--version"], directory.path, { BUN_OPTIONS: "--preload=./trace.js" });
+  expect(output).toMatch(/src\/cli\/main\.ts:\d+:\d+/);
+});
+
+test("the image's health check runs in the executable, and passes only while a node is ready", async () => {
+  using directory = temporaryDirectory();
+  const node = await serve(["--data-dir", join(directory.path, "data")]);
+  const words: string[] = JSON.parse(imageInstruction("HEALTHCHECK").split(" CMD ")[1] ?? "");
+  const command = words
+    .with(-1, new URL(node.admin).port)
+    .map((word) => word.replace("/usr/local/bin/pico", executable).replace("/usr/local/lib/pico", "./deploy/docker"));
+  expect(await runInRoot(command)).toEqual({ exitCode: 0, output: expect.stringContaining("/ready: 200") });
+  expect((await node.stop("SIGTERM")).exitCode).toBe(0);
+  expect(await runInRoot(command)).toMatchObject({ exitCode: 1 });
 });
 
 test("a second process on the same data directory exits with 1 and a one-line error", async () => {

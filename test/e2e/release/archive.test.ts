@@ -7,6 +7,7 @@ import { unpackArchive, writeArchive } from "../../../scripts/release/archive.ts
 import { bunAdditions } from "../../../scripts/release/bun-additions.ts";
 import { hasOrderedBytecode } from "../../../scripts/release/bytecode.ts";
 import { PLATFORMS, ROOT } from "../../../scripts/release/platforms.ts";
+import { WHEEL_BYTES_MAX } from "../../../scripts/release/publish/release-files.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
 setDefaultTimeout(300_000);
@@ -36,6 +37,11 @@ test("the executable is the one that the tests run, and runs from ordered byteco
   expect(readFileSync(executable).equals(readFileSync(join(ROOT, "dist/pico")))).toBe(true);
   expect(await hasOrderedBytecode([executable])).toBe(true);
   expect(await hasOrderedBytecode([process.execPath, join(ROOT, "src/cli/main.ts")])).toBe(false);
+});
+
+// The wheel has the manual too, but its better compression saves several times that size.
+test("the archive is small enough for a wheel", () => {
+  expect(statSync(join(folder.path, `pico-${version}-linux-x64.tar.gz`)).size).toBeLessThanOrEqual(WHEEL_BYTES_MAX);
 });
 
 test("the notices name every dependency, and every package whose modules the executable names", () => {

@@ -215,9 +215,9 @@ describe("nothing is uploaded", () => {
     await expectRejection(deps(), "differ from those in SHA256SUMS");
   });
 
-  test("if a wheel is too large for PyPI", async () => {
+  test("if a wheel is within a tenth of PyPI's limit", async () => {
     truncateSync(join(directory, CLIENT_WHEEL), WHEEL_BYTES_MAX + 1);
-    await expectRejection(deps(), "PyPI takes at most 104857600");
+    await expectRejection(deps(), "more than 94371840 is too close to PyPI's limit");
   });
 });
 
