@@ -12,6 +12,8 @@ interface StepBase {
   readonly runsSources?: boolean;
   /** True if its Bun processes get settings that save CPU time in a short run. Otherwise they run as in production. */
   readonly isTuned?: boolean;
+  /** If given, the step runs only if a file in these paths has changed since it last passed (`test-passes.ts`). */
+  readonly paths?: readonly string[];
 }
 
 /** Test files of `bun:test`. */
@@ -59,6 +61,10 @@ export function check(name: string, command: readonly string[], minutesMax: numb
 
 export function tuned(step: Step): Step {
   return { ...step, isTuned: true };
+}
+
+export function onChangeOf(paths: readonly string[], step: Step): Step {
+  return { ...step, paths };
 }
 
 /** Returns a function that declares a step with this tier's test files in some folders. A folder that starts with `!` is left out. */

@@ -2,7 +2,7 @@
  * Runs one tier of tests (see `test-steps.ts`). It prints a line for each step as it ends, with the details if it has failed.
  * At the end it repeats the failures, and prints the totals.
  *
- *   bun scripts/test.ts [--tier=first|second|long] [--step=NAME]... [--no-build] [--slowest]
+ *   bun scripts/test.ts [--tier=first|second|long] [--step=NAME]... [--all] [--no-build] [--slowest]
  *   bun scripts/test.ts --changed [--tier=second]
  *   bun scripts/test.ts BUN_TEST_ARGUMENT...
  *
@@ -10,6 +10,8 @@
  * files and steps. `--changed` runs the first-tier tests of the folders that have changed, and with `--tier=second` those of both
  * tiers. Other arguments go to `bun test`, as in `npm test -- test/cli -t precedence`. These two forms build nothing, and
  * their tests run the sources.
+ *
+ * A step that has `paths` is left out if it has passed with the same files before (`test-passes.ts`), unless `--all` or `--step` asks for it.
  *
  * The steps of a stage run concurrently (see `test-lanes.ts`). Every step runs, even after a failure.
  *
@@ -22,6 +24,7 @@ import { findChangedFiles, findUntested, selectTests } from "./test-changes.ts";
 import { findTestFiles, ROOT, type Tier } from "./test-files.ts";
 import { runInLanes } from "./test-lanes.ts";
 import { formatCostliestSteps, formatFailedStep, formatFailure, formatSlowestFiles, formatStepLine } from "./test-output.ts";
+import { PASSES_FILE, Passes } from "./test-passes.ts";
 import { runStep, type StepResult } from "./test-process.ts";
 import { addCounts, formatCounts, NO_COUNTS, readJsonCounts } from "./test-report.ts";
 import { asPath, type BunTestStep, type Stage, type Step, tuned } from "./test-step.ts";
@@ -29,13 +32,14 @@ import { build, stages } from "./test-steps.ts";
 
 const EXECUTABLE = join(ROOT, "dist/pico");
 const NAME_FLAG = /^(-t|--test-name-pattern)$/;
-const USAGE = `usage: npm test -- [--tier=first|second|long] [--step=NAME]... [--no-build] [--slowest]
+const USAGE = `usage: npm test -- [--tier=first|second|long] [--step=NAME]... [--all] [--no-build] [--slowest]
        npm test -- PATH... [-t NAME] [FLAGS OF BUN TEST]
        npm run test:changed -- [--tier=second]`;
 
 interface Options {
   tier: Tier;
   stepNames: string[];
+  runsAll: boolean;
   builds: boolean;
   listsSlowest: boolean;
   isChangedOnly: boolean;
@@ -60,11 +64,12 @@ async function main(options: Options): Promise<number> {
 }
 
 function readOptions(words: readonly string[]): Options {
-  const options: Options = { tier: "first", stepNames: [], builds: true, listsSlowest: false, isChangedOnly: false, bunTestArguments: [] };
+  const options: Options = { tier: "first", stepNames: [], runsAll: false, builds: true, listsSlowest: false, isChangedOnly: false, bunTestArguments: [] };
   for (const word of words) {
     const value = word.slice(word.indexOf("=") + 1);
     if (word.startsWith("--tier=")) options.tier = readTier(value);
     else if (word.startsWith("--step=")) options.stepNames.push(value);
+    else if (word === "--all") options.runsAll = true;
     else if (word === "--no-build") options.builds = false;
     else if (word === "--slowest") options.listsSlowest = true;
     else if (word === "--changed") options.isChangedOnly = true;
@@ -121,11 +126,15 @@ function selection(name: string, words: readonly string[]): BunTestStep {
   return { kind: "bun-test", name, arguments: words, passedMin: 1, minutesMax: 60, isSelection: true };
 }
 
-async function runTier({ tier, stepNames, builds }: Options): Promise<StepResult[]> {
+async function runTier({ tier, stepNames, runsAll, builds }: Options): Promise<StepResult[]> {
   const names = [build, ...stages[tier].flat()].map(({ name }) => name);
   const unknown = stepNames.find((text) => !names.some((name) => name.includes(text)));
   if (unknown !== undefined) exitWithUsageError(`invalid --step "${unknown}": the ${tier} tier has these steps:\n  ${names.join("\n  ")}`);
-  const isChosen = ({ name }: Step): boolean => stepNames.length === 0 || stepNames.some((text) => name.includes(text));
+  const passes = new Passes(tier === "second" ? stages.second.flat() : []);
+  const isChosen = (step: Step): boolean =>
+    stepNames.length === 0 ? runsAll || passes.isDue(step) : stepNames.some((text) => step.name.includes(text));
+  const unchanged = stepNames.length === 0 ? stages[tier].flat().filter((step) => !isChosen(step)) : [];
+  for (const { name } of unchanged) console.log(`same  ${name} (it has passed with these files)`);
 
   const allowsSkips = tier !== "first" || process.platform !== "linux";
   // A tier takes many minutes, in which a failure can already be looked into.
@@ -142,6 +151,12 @@ async function runTier({ tier, stepNames, builds }: Options): Promise<StepResult
   };
   const results: StepResult[] = [];
   for (const stage of stages[tier]) results.push(...(await runStage(stage.filter(isChosen), run)));
+  if (tier === "second" && !stopper.signal.aborted) {
+    // Unless `CI` is set, a test whose program is not installed is skipped instead of failing.
+    const isComplete = ({ counts }: StepResult): boolean => Boolean(process.env.CI) || counts.skipped === 0;
+    const endings = results.map((result) => ({ step: result.step, hasPassed: result.failure === null && isComplete(result) }));
+    if (passes.save(endings)) console.log(`${PASSES_FILE} has changed; commit it, so that the steps that have passed need not run again`);
+  }
   return [...(await building), ...results];
 }
 

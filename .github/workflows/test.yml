@@ -62,4 +62,5 @@ jobs:
         with:
           path: .cache/emulators
           key: emulators-${{ hashFiles('scripts/emulators.ts') }}
-      - run: .ci/run --tier=second
+      # A release is made from a tag, and runs every step.
+      - run: .ci/run --tier=second ${{ github.ref_type == 'tag' && '--all' || '' }}
