@@ -26,9 +26,6 @@ REPORT_INTERVAL_SECONDS = 0.1
 STALL_SECONDS = 0.1
 CLEANUP_SECONDS = 0.05
 
-# The floor release stores no failures.
-STORES_FAILURES = hasattr(picomq_client, "StepError")
-
 # By job and step.
 run_counts = collections.Counter()
 
@@ -99,8 +96,7 @@ class Delivery:
         key = (self.job.ref, step["name"])
         run_counts[key] += 1
         if run_counts[key] <= step.get("failureCount", 0):
-            # In the floor release, a `PermanentError` kills the job even if the handler catches it.
-            error_class = PermanentError if step.get("isPermanent") and STORES_FAILURES else ValueError
+            error_class = PermanentError if step.get("isPermanent") else ValueError
             raise error_class(f"{step['name']} fails in run {run_counts[key]} of {self.receipt}")
         self.print("effect", name=step["name"])
         return f"{step['name']} of {self.receipt}"
@@ -335,7 +331,7 @@ class AsyncDelivery(Delivery):
 
 
 def is_step_error(error):
-    return STORES_FAILURES and isinstance(error, picomq_client.StepError)
+    return isinstance(error, picomq_client.StepError)
 
 
 def describe_failure(error):

@@ -10,7 +10,6 @@ import { type Block, type Call, type Catch, HOUR_MS, type Instruction, type Leaf
 const REPORT_INTERVAL_MS = 100;
 
 const [clientModule, url, queueName] = process.argv.slice(2);
-/** The floor release has no `StepError`. */
 const { JobError, PermanentError, PicoClient, SnoozeError, StepError } = await import(clientModule);
 
 /** By job and step. */
@@ -82,7 +81,7 @@ async function runCatch(message, { name, body, handler, rethrows }: Catch): Prom
 
 /** Returns null for anything but a `StepError`. */
 function describeFailure(error): string | null {
-  return StepError !== undefined && error instanceof StepError ? `${error.attempts} attempts, ${error.message}` : null;
+  return error instanceof StepError ? `${error.attempts} attempts, ${error.message}` : null;
 }
 
 async function runLeaf(message, leaf: Leaf, signal?: AbortSignal): Promise<void> {
@@ -137,20 +136,14 @@ function describeJobError(error): string {
   return `${error.reason}: ${error.outcome ?? error.message}`;
 }
 
-/** The floor release knows no `signal`, so its handler gives up on the step by itself. */
 function abandonIfHanging(message, step: Step): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    const hanging = new AbortController();
-    const hang = () => {
-      if (step.endedBy === "timeout") return pause(HOUR_MS, null, { signal: AbortSignal.timeout(1) });
-      setTimeout(() => {
-        hanging.abort();
-        if (StepError === undefined) reject(new Error(`${step.name} was cancelled`));
-      }, 1);
-      return pause(HOUR_MS, null, { signal: hanging.signal });
-    };
-    message.step(step.name, () => runFunction(message, step).catch(hang), { signal: hanging.signal }).then(resolve, reject);
-  });
+  const hanging = new AbortController();
+  const hang = () => {
+    if (step.endedBy === "timeout") return pause(HOUR_MS, null, { signal: AbortSignal.timeout(1) });
+    setTimeout(() => hanging.abort(), 1);
+    return pause(HOUR_MS, null, { signal: hanging.signal });
+  };
+  return message.step(step.name, () => runFunction(message, step).catch(hang), { signal: hanging.signal });
 }
 
 async function runFunction(message, { name, ms, reports, failureCount = 0, isPermanent, inner = [] }: Step): Promise<string> {
@@ -163,8 +156,7 @@ async function runFunction(message, { name, ms, reports, failureCount = 0, isPer
   const runCount = (runCounts.get(key) ?? 0) + 1;
   runCounts.set(key, runCount);
   if (runCount <= failureCount) {
-    // In the floor release, a `PermanentError` kills the job even if the handler catches it.
-    const ErrorClass = isPermanent && StepError !== undefined ? PermanentError : Error;
+    const ErrorClass = isPermanent ? PermanentError : Error;
     throw new ErrorClass(`${name} fails in run ${runCount} of ${message.receipt}`);
   }
   print(message, "effect", { name });
@@ -178,14 +170,12 @@ async function handle(message): Promise<string> {
     if (!hasEnded) print(message, "end");
     hasEnded = true;
   };
-  // A handler that is left gets no error, and runs no `finally`. The floor release leaves none.
-  if (StepError !== undefined) {
-    message.defer(end);
-    message.signal.addEventListener("abort", () => {
-      const { reason } = message.signal;
-      if (!hasEnded) print(message, "error", { isSleep: reason instanceof SnoozeError, text: reason.message });
-    });
-  }
+  // A handler that is left gets no error, and runs no `finally`.
+  message.defer(end);
+  message.signal.addEventListener("abort", () => {
+    const { reason } = message.signal;
+    if (!hasEnded) print(message, "error", { isSleep: reason instanceof SnoozeError, text: reason.message });
+  });
   try {
     await runBlock(message, message.json());
     return message.receipt;
