@@ -14,9 +14,7 @@ import { BucketTap } from "../../test/support/bucket-tap.ts";
 import { serveNode } from "../../test/support/command.ts";
 import { makeTemporaryFolder } from "../../test/support/temporary-folder.ts";
 import { renderTable } from "../lib/report.ts";
-
-const OPERATIONS = ["creates", "reads", "lists", "deletes"] as const;
-type Operation = (typeof OPERATIONS)[number];
+import { OPERATIONS, type Operation, operationOf } from "./operations.ts";
 
 const STORES: Readonly<Record<string, () => Promise<BucketServer>>> = {
   "S3 (MinIO)": () => startMinio(),
@@ -63,12 +61,4 @@ async function countRequests(server: BucketServer, appendCount: number): Promise
     if (records.length !== appendCount) throw new Error(`read ${records.length} of ${appendCount} records`);
   });
   return counts;
-}
-
-/** Requests for an object's size or a bucket's settings count as reads. */
-function operationOf(method: string, { pathname, searchParams }: URL): Operation {
-  if (method === "DELETE" || searchParams.has("delete")) return "deletes";
-  if (method === "PUT" || method === "POST") return "creates";
-  const isList = searchParams.has("list-type") || pathname.endsWith("/o") || searchParams.get("comp") === "list";
-  return isList ? "lists" : "reads";
 }

@@ -39,6 +39,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     cleaning: { thinningRequestBytesMax: Math.min(CLEANING_LIMITS.thinningRequestBytesMax, 0.75 * settings.requestBytesMax) },
     routing: settings.routing,
     isMirrored: settings.isMirrored,
+    mirrorsAfterUpgrade: settings.mirrorsAfterUpgrade ?? false,
     acceptsMissing: settings.acceptsMissing,
     isRestored: settings.isRestored,
     canDatabaseFailOver: settings.metadata.kind === "postgres",

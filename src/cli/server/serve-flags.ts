@@ -73,7 +73,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
       "--mirror",
       "MODE",
       "copy the command log to --storage, for pico restore: auto, on or off",
-      "auto, which is on with a bucket and SQLite",
+      "auto, which is on with a bucket",
     ),
     defineFlag(
       "--payload-endpoint",

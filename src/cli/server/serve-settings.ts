@@ -166,7 +166,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string, memoryL
     files: readStoreRoot(values, "--files", workingDirectory),
     schemaRegistry: readRegistryConfig(values),
     outbox: readOutboxSettings(values, workingDirectory),
-    isMirrored: readMirrored(values, locations),
+    ...readMirror(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
     isRestored: values.isOn("--restored"),
     databaseMovedFrom: readMovedFrom(values, locations),
@@ -212,9 +212,11 @@ export function readStorageLocations(values: FlagValues, workingDirectory: strin
 /** Whether a store is usually lost with the machine, in which case a mirror in it adds no safety. */
 const IS_LOST_WITH_MACHINE: Readonly<Record<StateLocations["storage"]["kind"], boolean>> = { file: true, memory: true, bucket: false };
 
-function readMirrored(values: FlagValues, { storage, metadata }: StateLocations): boolean {
+function readMirror(values: FlagValues, { storage, metadata }: StateLocations): Pick<Settings, "isMirrored" | "mirrorsAfterUpgrade"> {
   const word = values.choice("--mirror", ["auto", "on", "off"]) ?? "auto";
-  return word === "auto" ? !IS_LOST_WITH_MACHINE[storage.kind] && metadata.kind === "sqlite-file" : word === "on";
+  if (word !== "auto") return { isMirrored: word === "on" };
+  const isMirrored = !IS_LOST_WITH_MACHINE[storage.kind] && metadata.kind !== "sqlite-memory";
+  return { isMirrored, ...(isMirrored && metadata.kind === "postgres" && { mirrorsAfterUpgrade: true }) };
 }
 
 /** A path would be part of what the node signs, and a proxy that removes it would break the signature. */

@@ -5,12 +5,12 @@
  * - Rows are immutable, and each chunk is created once, keyed by the index of its first row. Several nodes can therefore mirror
  *   the same log: a node that finds an existing chunk checks that its rows match and continues after it.
  * - A mirrored row that is different or missing in the database means that the database was rolled back, or that two databases
- *   share the bucket. That throws `corrupt`, and nothing more is written.
+ *   share the bucket. That throws `corrupt`, and nothing more is written, unless an operator accepts the loss (`discardLostRows`).
  * - `coveredIndex` advances only after the store confirms a create or a chunk is read back.
  */
 
 import type { LogRow, SqlStore } from "../../io/sql/sql-store.ts";
-import { listAll, type ObjectStore } from "../../io/storage/object-store.ts";
+import { deleteAll, listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -45,6 +45,24 @@ interface StoredChunk {
   readonly first: number;
   readonly repair: number;
   readonly bytes: number;
+}
+
+const EMPTY_END: MirrorEnd = { index: 0, rowId: null, contiguousFrom: 1 };
+
+/** The mirror has a row that the database lacks. */
+export class MirrorAheadError extends PicoError {
+  constructor(
+    /** What differs, without a remedy. */
+    readonly problem: string,
+    index: number,
+  ) {
+    super(
+      "corrupt",
+      `${problem}: the database was lost or rolled back, or another database is using this bucket. Nothing was deleted. ` +
+        "Use the latest database, or rebuild one from the bucket with pico restore",
+      { where: "the mirror of the command log", index },
+    );
+  }
 }
 
 export class LogMirror {
@@ -84,7 +102,7 @@ export class LogMirror {
    * bucket holds a different log, and propagates database and store errors.
    */
   copy(): Promise<void> {
-    this.#round ??= this.#copyAll().finally(() => {
+    this.#round ??= this.#copyAll({ maySkip: this.#end !== null }).finally(() => {
       this.#round = null;
     });
     return this.#round;
@@ -96,9 +114,36 @@ export class LogMirror {
     return this.#end;
   }
 
-  async #copyAll(): Promise<void> {
+  /**
+   * Deletes the chunks with rows that the database lacks, after calling `beforeDeleting` with the last row that stays. It can be repeated
+   * after a failure, because `find` throws for as long as one of them is left.
+   */
+  async discardLostRows(beforeDeleting: (lastKept: number) => Promise<void>): Promise<void> {
+    const { store, sql, cluster } = this.#options;
+    const stored = await this.#list();
+    const { head } = await sql.readLog(0, 1);
+    const lostKeys: string[] = [];
+    let end = EMPTY_END;
+    for (const { first, repair } of stored.toReversed()) {
+      const chunk = first > head ? null : await this.#read(first, repair);
+      if (chunk !== null && chunk !== "corrupt" && (await this.#findMismatch(chunk.rows)) === null) {
+        end = endOf(chunk);
+        break;
+      }
+      lostKeys.push(logKey(cluster.clusterId, first, repair));
+    }
+    if (lostKeys.length === 0) return;
+    await beforeDeleting(end.index);
+    await deleteAll(store, lostKeys);
+    // Another node may have done the same a moment earlier, and have stored new chunks under these keys. So skip none of the later rows.
+    this.#end = end;
+    await this.#copyAll({ maySkip: false });
+  }
+
+  /** With `maySkip`, it lists the mirror once if other nodes seem to have copied much. */
+  async #copyAll({ maySkip }: { readonly maySkip: boolean }): Promise<void> {
     const { sql } = this.#options;
-    let isFresh = this.#end === null;
+    let isFresh = !maySkip;
     // Rows may arrive faster than they are copied, so stop at the head seen at the start.
     let goal: number | null = null;
     for (let walked = 0; ; walked++) {
@@ -123,18 +168,24 @@ export class LogMirror {
     }
   }
 
-  /** Finds the end of the existing mirror. Throws `corrupt` if it belongs to a different log. */
-  async #findEnd(): Promise<MirrorEnd> {
+  /** Returns the stored chunks in the order of the log. */
+  async #list(): Promise<StoredChunk[]> {
     const { store, cluster } = this.#options;
     const stored: StoredChunk[] = [];
     for await (const { key, sizeBytes } of listAll(store, logPrefix(cluster.clusterId))) {
       const name = parseLogKey(cluster.clusterId, key);
       if (name !== null) stored.push({ ...name, bytes: sizeBytes });
     }
-    stored.sort((left, right) => left.first - right.first || left.repair - right.repair);
+    return stored.sort((left, right) => left.first - right.first || left.repair - right.repair);
+  }
+
+  /** Finds the end of the existing mirror. Throws `corrupt` if it belongs to a different log. */
+  async #findEnd(): Promise<MirrorEnd> {
+    const { cluster } = this.#options;
+    const stored = await this.#list();
     this.#chunks = stored.slice(0, -1).map(({ bytes }, at) => ({ last: (stored[at + 1]?.first ?? 1) - 1, bytes }));
     const newest = stored.at(-1);
-    if (newest === undefined) return { index: 0, rowId: null, contiguousFrom: 1 };
+    if (newest === undefined) return EMPTY_END;
     const chunk = await this.#read(newest.first, newest.repair);
     if (chunk === "corrupt") {
       // Its rows will be copied again under a new key.
@@ -229,25 +280,26 @@ export class LogMirror {
     if (found.rows.length > ours.rows.length) await this.#checkAgainstDatabase(found.rows);
   }
 
-  /** Checks the rows against the database. Row ids are random, so if the last row matches, all earlier rows do. */
   async #checkAgainstDatabase(rows: readonly LogRow[]): Promise<void> {
+    const mismatch = await this.#findMismatch(rows);
+    if (mismatch !== null) throw mismatch;
+  }
+
+  /** Compares the rows with the database. Row ids are random, so if the last row matches, all earlier rows do. */
+  async #findMismatch(rows: readonly LogRow[]): Promise<PicoError | null> {
     const { sql } = this.#options;
     const last = rows.at(-1);
     assert(last !== undefined, "a chunk has rows");
     const { head, previousRowId } = await sql.readLog(last.index, 1);
-    if (head < last.index) throw this.#mismatchError(last.index, `ends at ${head}`);
+    if (head < last.index) return this.#mismatchError(last.index, `ends at ${head}`);
     // If the row is truncated, there is nothing to compare.
-    if (previousRowId !== null && previousRowId !== last.rowId) throw this.#mismatchError(last.index, "has a different row there");
+    return previousRowId === null || previousRowId === last.rowId ? null : this.#mismatchError(last.index, "has a different row there");
   }
 
   #mismatchError(index: number, what: string): PicoError {
     const { sql, store } = this.#options;
-    return new PicoError(
-      "corrupt",
-      `the mirror in ${store.description} holds row ${index} of the command log, but ${sql.description} ${what}: the database was lost or rolled back, ` +
-        "or another database is using this bucket. Nothing was deleted. Use the latest database, or rebuild one from the bucket with pico restore",
-      { where: "the mirror of the command log", index },
-    );
+    const problem = `the mirror in ${store.description} holds row ${index} of the command log, but ${sql.description} ${what}`;
+    return new MirrorAheadError(problem, index);
   }
 }
 

@@ -4,6 +4,9 @@
  * concurrently.
  *
  * Garbage collection waits for `cover`, so every object that a restore from the mirror refers to still exists.
+ *
+ * A mirror that is not active yet copies nothing, and keeps nobody waiting. Whatever was deleted until then was allowed by commands that
+ * its first copy includes.
  */
 
 import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN } from "../../domain/limits.ts";
@@ -46,6 +49,8 @@ export interface MirrorOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly onFatal: (error: unknown) => void;
+  /** Once it has returned true, it always must. @default the mirror is active from the start */
+  readonly isActive?: () => boolean;
   /** Overrides `MIRROR_SNAPSHOT_LOG_BYTES`. */
   readonly snapshotLogBytes?: number;
 }
@@ -89,6 +94,10 @@ export class Mirror {
     return this.#loops.map((loop) => loop.loopStats);
   }
 
+  get isActive(): boolean {
+    return this.#options.isActive?.() ?? true;
+  }
+
   get stats(): MirrorStats {
     const { coveredIndex } = this.#rows;
     return {
@@ -113,6 +122,7 @@ export class Mirror {
    * errors.
    */
   async cover(index: number): Promise<boolean> {
+    if (!this.isActive) return true;
     if (!(await this.#copyUpTo(index))) return false;
     if (this.#rows.contiguousFrom === 1) return true;
     await this.#snapshots.ensureListed();
@@ -123,6 +133,11 @@ export class Mirror {
   /** Startup check, run before anything is written. Throws `corrupt` if the mirror is from another database or is ahead of this one. */
   async check(): Promise<void> {
     await this.#rows.find();
+  }
+
+  /** Gives up the commands that the database has lost, so that the mirror can follow it again. Call it before `start`. */
+  discardLostCommands(): Promise<void> {
+    return this.#rows.discardLostRows((lastKept) => this.#snapshots.discardAbove(lastKept));
   }
 
   /** Whether a snapshot covers everything before the contiguous log. The snapshot's own row must be in that log. */
@@ -139,12 +154,12 @@ export class Mirror {
 
   async #logRound(): Promise<void> {
     const { metadata } = this.#options;
-    if (metadata.isLeaseHeld && metadata.view.appliedIndex > this.#rows.coveredIndex) await this.#rows.copy();
+    if (this.isActive && metadata.isLeaseHeld && metadata.view.appliedIndex > this.#rows.coveredIndex) await this.#rows.copy();
   }
 
   async #snapshotRound(): Promise<void> {
     const { metadata } = this.#options;
-    if (!metadata.isLeaseHeld) return;
+    if (!this.isActive || !metadata.isLeaseHeld) return;
     if (this.#isSnapshotDue()) {
       await this.#snapshots.ensureListed();
       this.#rows.forgetUpTo(this.#snapshots.newestIndex);

@@ -7,13 +7,13 @@
  *   log is mirrored up to the snapshot's index.
  * - A snapshot is complete once its manifest and parts have been read back and match its row count and sum.
  * - Only objects older than the second-newest complete snapshot are deleted. A manifest is deleted before its parts. Rejected
- *   deletes are retried.
+ *   deletes are retried. The exception is `discardAbove`.
  */
 
 import { OBJECT_DELETE_KEYS_MAX } from "../../domain/limits.ts";
 import { RowBuffer } from "../../io/sql/row-buffer.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../../io/sql/sql-store.ts";
-import { type DeleteFailure, listAll, type ObjectStore } from "../../io/storage/object-store.ts";
+import { type DeleteFailure, deleteAll, listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/units.ts";
@@ -178,6 +178,20 @@ export class SnapshotMirror {
     this.#hasOlder = !isDone;
     if (isDone) this.#indexes = (this.#indexes ?? []).filter((index) => index >= keep);
     return rejection;
+  }
+
+  /** Deletes the snapshots after `index`, which may be of commands that the database has lost. Throws if a delete is rejected. */
+  async discardAbove(index: number): Promise<void> {
+    const { store, cluster } = this.#options;
+    const manifests: string[] = [];
+    const parts: string[] = [];
+    for await (const { key } of listAll(store, snapshotPrefix(cluster.clusterId))) {
+      const name = parseSnapshotKey(cluster.clusterId, key);
+      if (name !== null && name.index > index) (name.isManifest ? manifests : parts).push(key);
+    }
+    this.#indexes = null;
+    await deleteAll(store, manifests);
+    await deleteAll(store, parts);
   }
 
   /** Returns the keys of chunks that end before `index`. A restore needs the row at `index` itself. */

@@ -80,7 +80,7 @@ export function describeMissing(
   }
   const rebuild =
     database.kind === "postgres"
-      ? "stop all nodes, and rebuild the database as a SQLite file by running pico restore with --meta-url sqlite:PATH and without --wal meta (docs/operate/recovery/lost-database.md has the way back to Postgres)"
+      ? "stop all nodes, and rebuild the database by running pico restore with the same flags"
       : "stop the old node if it is still running, and rebuild the database by running pico restore with the same flags";
   const remedy = isRestorable ? rebuild : "put the database back, or restore a backup";
   return `${absence}, but ${what}, which a new database would not know about. If that data belongs to this node, ${remedy}; otherwise choose other locations with --data-dir, --meta-url, --storage or --cluster-id`;

@@ -11,6 +11,7 @@ import { BlockCache } from "../../engine/read/block-cache.ts";
 import { ObjectReader } from "../../engine/read/object-reader.ts";
 import { Uploader } from "../../engine/upload/uploader.ts";
 import { DiskSpace } from "../../io/disk/disk-space.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import type { MetadataLog } from "../../metadata/metadata-log.ts";
 import { Mirror } from "../../metadata/mirror/mirror.ts";
 import { CountedStore } from "../../services/ownership/step-down/counted-store.ts";
@@ -54,7 +55,10 @@ export function createComponents(
   const settings = deps.settings.isNodeIdAutomatic === true ? { ...deps.settings, nodeId: lowestFreeNodeId(metadata.view) } : deps.settings;
   const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes, budgets = AMPLE_BUDGETS } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
-  const mirror = isMirrored ? new Mirror({ ...common, sql, ...(snapshotLogBytes === undefined ? {} : { snapshotLogBytes }) }) : null;
+  const isActive = (): boolean => settings.mirrorsAfterUpgrade !== true || supports(metadata.view, "defaultMirror");
+  const mirror = isMirrored
+    ? new Mirror({ ...common, sql, isActive, ...(snapshotLogBytes === undefined ? {} : { snapshotLogBytes }) })
+    : null;
   const deleteGuard = new DeleteGuard({
     ...common,
     clusterIdentity: metadata.clusterIdentity,

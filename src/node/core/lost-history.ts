@@ -4,7 +4,8 @@
  * 1. Registrations that the lost commands created, and whose WAL still exists, are registered again, as in a restore.
  * 2. Each of those registrations, and this node's own, shares a log row with a command that raises the ids above any that the lost
  *    commands could have assigned.
- * 3. A marker for the current log is written, and then the markers of the lost commands are deleted. From then on, nodes refuse to
+ * 3. The lost commands are deleted from the mirror, if there is one.
+ * 4. A marker for the current log is written, and then the markers of the lost commands are deleted. From then on, nodes refuse to
  *    start on the abandoned database.
  *
  * Until the last old marker is deleted, a node starts only with `--accept-missing`, and every step can be repeated. Nothing is

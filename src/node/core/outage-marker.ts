@@ -11,7 +11,10 @@ import type { NodeContext } from "./components.ts";
 
 const CHECK_INTERVAL_MS = 500;
 
-type OutageMarkerDeps = Pick<NodeContext, "clock" | "log" | "settings" | "metadata" | "engine" | "deleteGuard" | "stopping" | "onFatal">;
+type OutageMarkerDeps = Pick<
+  NodeContext,
+  "clock" | "log" | "settings" | "metadata" | "engine" | "mirror" | "deleteGuard" | "stopping" | "onFatal"
+>;
 
 /** Runs until `stopping` aborts, and so also while a graceful stop waits for the database. Makes no requests while heartbeats succeed. */
 export function startOutageMarker(deps: OutageMarkerDeps): void {
@@ -30,9 +33,10 @@ export function startOutageMarker(deps: OutageMarkerDeps): void {
   loop.start();
 }
 
-async function markIfUnreachable({ clock, log, metadata, engine, deleteGuard }: OutageMarkerDeps): Promise<void> {
+async function markIfUnreachable({ clock, log, metadata, engine, mirror, deleteGuard }: OutageMarkerDeps): Promise<void> {
   const { lastHeartbeat, view } = metadata;
-  const markers = deleteGuard.unmirrored ?? deleteGuard;
+  // Until the mirror is active, some nodes read only the ordinary markers.
+  const markers = mirror?.isActive === true ? (deleteGuard.unmirrored ?? deleteGuard) : deleteGuard;
   const silentMs = lastHeartbeat === null ? engine.uptimeMs : ageMs(lastHeartbeat, clock);
   if (silentMs < OWNER_SILENCE_MS || markers.markedIndex >= view.appliedIndex) return;
   // A backup copies the store after the database, and a newer marker in that copy would make nodes refuse the pair.

@@ -4,6 +4,7 @@ import { isPicoError } from "../../lib/errors.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { findStoreObstacles, hasWalLocation, startRefusal } from "../consistency/consistency-check.ts";
+import { findMirroredLoss } from "../consistency/mirror-check.ts";
 import { acceptMissingObjects } from "../consistency/missing-objects.ts";
 import { describeAccepted, type Obstacle } from "../consistency/obstacles.ts";
 import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../consistency/wal-holes.ts";
@@ -16,7 +17,8 @@ import { acceptUnsharedStores, findUnsharedStores } from "./shared-store-check.t
 export async function checkStart(deps: RegistrationDeps, oldNodes: OldNodeWatch): Promise<Obstacle[]> {
   const { metadata, mirror, sql, settings, log } = deps;
   const { clusterId, nodeId, databaseMovedFrom, acceptsMissing = false } = settings;
-  await mirror?.check();
+  const isMirroredPostgres = mirror !== null && settings.canDatabaseFailOver === true;
+  if (!isMirroredPostgres) await mirror?.check();
   const obstacles = [
     ...(await findPossibleClone(deps)),
     ...(await findStoreObstacles({
@@ -28,8 +30,9 @@ export async function checkStart(deps: RegistrationDeps, oldNodes: OldNodeWatch)
       // With the flag, the registration waits for the predecessor anyway.
       assertDead: async (entry) => acceptsMissing || awaitPredecessor(entry, deps, oldNodes, null),
       databaseMovedFrom,
-      hasUnmirroredMarkers: mirror !== null && settings.canDatabaseFailOver === true,
+      hasUnmirroredMarkers: isMirroredPostgres,
     })),
+    ...(isMirroredPostgres ? await findMirroredLoss(() => mirror.check()) : []),
     ...(await findUnsharedStores(deps)),
   ];
   // An ordinary start leaves this to the recovery, so that it reads the WAL only once. A hole is then its only obstacle.

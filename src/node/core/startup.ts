@@ -108,7 +108,10 @@ export class NodeStartup {
     this.#waitingFor = "the database to record the accepted loss";
     if (!this.#isLossAnnounced) await this.#announceLoss(self);
     this.#isLossAnnounced = true;
-    if (this.#isHistoryLost) await replaceLostMarkers(this.#deps);
+    if (this.#isHistoryLost) {
+      await this.#deps.mirror?.discardLostCommands();
+      await replaceLostMarkers(this.#deps);
+    }
     this.#isHistoryLost = false;
     this.#waitingFor = "the mirror of the command log in the object store";
     await this.#mirrorRegistration();

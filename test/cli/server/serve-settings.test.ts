@@ -217,14 +217,15 @@ test("--meta-url accepts SQLite URLs and rejects unsupported ones", () => {
   }
 });
 
-test("--meta-url accepts Postgres, which turns the mirror off by default", () => {
+test("--meta-url accepts Postgres, which has a mirror by default once all nodes are upgraded", () => {
   const flags = { "--meta-url": "postgres://u:p@h/d?sslmode=verify-ca&sslrootcert=ca.pem", "--storage": "-2@s3://bucket" };
-  const { metadata, isMirrored } = read(flags);
+  const { metadata, isMirrored, mirrorsAfterUpgrade } = read(flags);
   expect(metadata).toMatchObject({
     kind: "postgres",
     config: { user: "u", password: "p", database: "d", tls: { rootCertificatePath: "/home/me/ca.pem" } },
   });
-  expect(isMirrored).toBeFalse();
+  expect([isMirrored, mirrorsAfterUpgrade]).toEqual([true, true]);
+  expect(read({ ...flags, "--mirror": "on" }).mirrorsAfterUpgrade).toBeUndefined();
   expect(() => read({ "--meta-url": "postgres://u:secret@h" })).toThrow(/^unsupported --meta-url (?!.*secret)/);
 });
 
@@ -294,12 +295,12 @@ test("--payload-endpoint takes an origin or the word node", () => {
   }
 });
 
-test("--mirror controls the mirror, which defaults to on only with S3 and a SQLite file", () => {
+test("--mirror controls the mirror, which defaults to on only with a bucket and a database that lasts", () => {
   expect(read().isMirrored).toBeFalse();
   expect(read({ "--mirror": "auto" }).isMirrored).toBeFalse();
   expect(read({ "--mirror": "on" }).isMirrored).toBeTrue();
   const bucket = { "--storage": "-2@s3://bucket?region=us-east-1" };
-  expect(read(bucket).isMirrored).toBeTrue();
+  expect([read(bucket).isMirrored, read(bucket).mirrorsAfterUpgrade]).toEqual([true, undefined]);
   expect(read({ ...bucket, "--mirror": "off" }).isMirrored).toBeFalse();
   expect(read({ ...bucket, "--meta-url": "sqlite::memory:" }).isMirrored).toBeFalse();
   expect(rejectedOrigin({ "--mirror": "yes" })).toBe("--mirror");

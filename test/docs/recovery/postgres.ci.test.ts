@@ -146,6 +146,8 @@ describeOnPostgres("on Postgres", (postgres) => {
         await machine.usePostgres(server);
         machine.environment.PICO_MIRROR = "on";
         machine.alias("postgres://pico@db/picomq", `${machine.environment.PICO_META_URL}?allowUnsafe=true`);
+        const newDatabase = server.url(await server.makeDatabase());
+        machine.alias("postgres://pico@new-db/picomq", newDatabase);
         const node = await machine.startNode();
         await machine.append("/orders", "order 0");
         await whileHalted(server, machine, `cp -a ${server.dataPath} /mnt/older`);
@@ -156,19 +158,23 @@ describeOnPostgres("on Postgres", (postgres) => {
         expect(await node.exited).toBe(1);
 
         await runbook.follow("postgres-rolled-back");
+        await machine.node.stop();
+        machine.environment.PICO_META_URL = newDatabase;
+        await machine.startNode();
+        expect(await machine.succeed("pico read /orders")).toBe("0\torder 0\n");
       }),
     RUNBOOK_MS_MAX,
   );
 
   describeOnMinio("and a bucket", (minio) => {
     test(
-      "a node on SQLite serves another node's stream after Postgres is lost, and the cluster returns to Postgres",
+      "a node on a new database serves another node's stream after Postgres is lost",
       () =>
-        rehearseSections("lost-database.md", ["postgres-lost", "return-to-postgres"], async (runbook, machine) => {
+        rehearseSections("lost-database.md", ["postgres-lost"], async (runbook, machine) => {
           const { environment } = machine;
           await machine.usePostgres(postgres());
           await machine.useBucket(minio(), "lost-postgres");
-          Object.assign(environment, { PICO_STORAGE: "s3://picomq/pico", PICO_MIRROR: "on" });
+          environment.PICO_STORAGE = "s3://picomq/pico";
           await machine.startNode("--node-id 2");
           await machine.append("/orders", "order 0");
           // The stop uploads the record, and the start mirrors that.
@@ -178,21 +184,15 @@ describeOnPostgres("on Postgres", (postgres) => {
           await machine.node.stop("SIGKILL");
 
           await machine.usePostgres(postgres());
-          machine.alias("postgres://pico@db/picomq", `${environment.PICO_META_URL}`);
-          machine.alias("PICO_WAL=meta", `PICO_WAL=${environment.PICO_WAL}`);
-          expect(await machine.run("pico serve")).toContain("pico restore with --meta-url sqlite:PATH");
+          machine.alias("postgres://pico@new-db/picomq", `${environment.PICO_META_URL}`);
+          expect(await machine.run("pico serve")).toContain("pico restore with the same flags");
+          expect(await machine.run("pico restore")).toContain("pass --force");
           await runbook.followNext("postgres-lost");
 
-          // Each block has a shell of its own.
-          delete environment.PICO_WAL;
-          environment.PICO_META_URL = `sqlite:${DATA_DIRECTORY}/meta.db`;
           expect(await machine.run("pico doctor --wal s3://picomq/other")).toMatch(/^warn +stored data +the streams of node 2/m);
           expect(await machine.run("pico doctor")).toMatch(/^ok +stored data/m);
           await runbook.follow("postgres-lost");
           await machine.append("/orders", "order 1");
-          await machine.node.stop();
-
-          await runbook.follow("return-to-postgres");
           expect(await machine.succeed("pico read /orders")).toBe("0\torder 0\n1\torder 1\n");
         }),
       RUNBOOK_MS_MAX,

@@ -98,6 +98,25 @@ test.each(["stopped", "crashed"])("once the last older node has %s, one command 
   await expect(settled(late.start(NO_ADDRESSES))).rejects.toThrow("too old for the cluster's command version");
 });
 
+test("the default mirror of Postgres starts once the last older node has gone, and delays no delete until then", async () => {
+  using group = new NodeGroup();
+  const older = await startOlder(group, 1);
+  const node = await group.start(2, { isMirrored: true, mirrorsAfterUpgrade: true, canDatabaseFailOver: true });
+  const keysBelow = async (prefix: string) => (await group.store.list(prefix, { after: null, limit: 100 })).objects;
+  await create(node, "/2", ["kept"]);
+  const segments = await keysBelow("c/wal/2/");
+  await settled(node.engine.uploadNow());
+  await settled(node.engine.trimmer.trimNow());
+  await group.clock.advance(LONG_MS);
+  expect(await keysBelow("c/wal/2/")).not.toContainEqual(segments[0]);
+  expect(await keysBelow("c/mirror/")).toEqual([]);
+
+  await stop(group, older);
+  await untilRaised(group, node);
+  await group.until("the mirror has every command", () => node.mirror.stats.behindRows === 0);
+  expect(await keysBelow("c/mirror/log/")).not.toEqual([]);
+});
+
 test("a database outage does not make a running older node count as gone", async () => {
   using group = new NodeGroup();
   const older = await startOlder(group, 1);

@@ -6,9 +6,11 @@ import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
+import { SNAPSHOT_EVERY_COMMANDS } from "../../../src/metadata/log/snapshotter.ts";
 import { LOG_POLL_MS } from "../../../src/metadata/metadata-log.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { LOST_HISTORY_MARK_MS, NodeCore } from "../../../src/node/core/node-core.ts";
+import { RestoredLog } from "../../../src/node/ops/restore/log.ts";
 import { MemoryDirectory } from "../../engine/wal/stores/memory-directory.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { codeOf } from "../../support/code-of.ts";
@@ -168,6 +170,96 @@ test("with a mirror, a restart during an outage notices the rollback, and a SQLi
   expect(await host.tryStart()).toBe("corrupt");
   host.settings = { isMirrored: true, canDatabaseFailOver: false };
   expect(await host.tryStart()).toBeNull();
+});
+
+/** Rolls back a database that can fail over, after the mirror has got the later commands in several chunks, and a snapshot of them. */
+async function behindMirror() {
+  const host = new Host();
+  host.settings = { isMirrored: true, canDatabaseFailOver: true };
+  const core = await host.start();
+  await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  const dump = dumpOf(host.database);
+  for (const name of ["/lost-1", "/lost-2", "/lost-3"]) {
+    await settled(core.streams.create({ ...create, name, records: [] }));
+    await settled(core.mirror.cover(core.metadata.view.appliedIndex));
+  }
+  for (let count = 0; count < SNAPSHOT_EVERY_COMMANDS; count++) core.metadata.propose({ type: "reserve_ids" });
+  await host.clock.advance(1000);
+  expect(await settled(core.mirror.takeSnapshot())).toBe(true);
+  const newest = dumpOf(host.database);
+  core.abandon();
+  dump();
+  return { host, newest };
+}
+
+async function streamsInMirror({ store, clock, noted: { log } }: Host): Promise<string[]> {
+  const openDatabase = async () => new MemorySqlStore(new MemoryDatabase(clock));
+  const problems: string[] = [];
+  const options = { store, clusterId: "c", clock, random: new SeededRandom(99), log, openDatabase, onProgress() {} };
+  const restored = await settled(RestoredLog.load(options, problems));
+  const names = Array.from(restored.metadata.view.streams(), ({ name }) => name).filter((name) => name.startsWith("/"));
+  await settled(restored.close());
+  expect(problems).toEqual([]);
+  return names.sort();
+}
+
+test("a start refuses a database that lacks mirrored commands, and accepting their loss makes the mirror follow that database", async () => {
+  const { host, newest } = await behindMirror();
+  const refused = await host.open();
+  await expect(startCore(host.clock, refused)).rejects.toThrow(/pico restore.*With --accept-missing.*deleted from the mirror/);
+  refused.abandon();
+  expect(await streamsInMirror(host)).toEqual(["/known", "/lost-1", "/lost-2", "/lost-3"]);
+
+  const core = await host.start(true);
+  await settled(core.streams.create({ ...create, name: "/since", records: [] }));
+  await host.clock.advance(30_000);
+  core.abandon();
+  expect([await streamsInMirror(host), await host.tryStart()]).toEqual([["/known", "/since"], null]);
+  newest();
+  expect(await host.tryStart()).toBe("corrupt");
+});
+
+test("a start that deletes lost commands from the mirror can crash at any store call", async () => {
+  for (let calls = 1; ; calls++) {
+    const { host } = await behindMirror();
+    let left = calls;
+    const crashIfDue = () => {
+      if (--left <= 0) throw new PicoError("corrupt", "the process dies here");
+    };
+    Object.assign(host.store, { onCreate: crashIfDue, onDelete: crashIfDue });
+    const code = await host.tryStart(true);
+    Object.assign(host.store, { onCreate() {}, onDelete() {} });
+    (await host.start((await host.tryStart()) === "corrupt")).abandon();
+    expect(await streamsInMirror(host)).toEqual(["/known"]);
+    if (code === null) break;
+    expect(calls).toBeLessThan(100);
+  }
+});
+
+test("a node whose deletes of lost commands arrive late fills the gap that they leave in the mirror", async () => {
+  const { host } = await behindMirror();
+  const deleteKeys = host.store.delete.bind(host.store);
+  const arrival = Promise.withResolvers<void>();
+  host.store.delete = async (keys) => {
+    if (keys.some((key) => key.includes("/mirror/log/"))) {
+      host.store.delete = deleteKeys;
+      await arrival.promise;
+    }
+    return deleteKeys(keys);
+  };
+  const late = await host.open(true, 2);
+  const starting = late.start(NO_ADDRESSES);
+  await host.clock.advance(100);
+  const core = await host.start(true);
+  for (const name of ["/a", "/b"]) {
+    await settled(core.streams.create({ ...create, name, records: [] }));
+    await settled(core.mirror.cover(core.metadata.view.appliedIndex));
+  }
+  arrival.resolve();
+  await host.clock.advance(10_000);
+  await settled(starting);
+  for (const node of [core, late]) node.abandon();
+  expect(await streamsInMirror(host)).toEqual(["/a", "/b", "/known"]);
 });
 
 test("an unresponsive store delays the node's stop after a rollback only briefly", async () => {

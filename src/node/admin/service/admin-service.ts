@@ -229,7 +229,7 @@ function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps
     },
     destroyedObjectBacklog: destroyed,
     snapshot: node?.metadata.snapshotStats ?? { lastAppliedIndex: 0, lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 },
-    mirror: node?.mirror?.stats ?? null,
+    mirror: node?.mirror?.isActive === true ? node.mirror.stats : null,
     scrub: summarizeScrub(node?.maintenance.scrubber.run ?? null),
     leaseHolder: node?.metadata.lease == null ? null : node.metadata.isLeaseHeld,
     pendingTransfers: view === null ? [] : describeTransfers(view),

@@ -18,6 +18,7 @@ import { canSucceed } from "../../../services/ownership/failover-plan.ts";
 import type { Settings } from "../../config/settings.ts";
 import { canRecoverFrom, findStoreObstacles, type ListedWal, startRefusal } from "../../consistency/consistency-check.ts";
 import { REHEARSAL_NOTE } from "../../consistency/copy-warnings.ts";
+import { findMirroredLoss } from "../../consistency/mirror-check.ts";
 import { isMissingObjectsError } from "../../consistency/missing-objects.ts";
 import { describeAccepted } from "../../consistency/obstacles.ts";
 import { OldNodeWatch } from "../../core/old-nodes.ts";
@@ -74,7 +75,9 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
     if (entry.state === "live") await awaitHeartbeatStall(entry, watch);
   };
 
-  if (settings.isMirrored) await new LogMirror({ store, sql, cluster: { clusterId, clusterIdentity }, log }).find();
+  const checkMirror = () => new LogMirror({ store, sql, cluster: { clusterId, clusterIdentity }, log }).find();
+  const isMirroredPostgres = settings.isMirrored && settings.metadata.kind === "postgres";
+  if (settings.isMirrored && !isMirroredPostgres) await checkMirror();
   const own = { clusterId, nodeId: settings.nodeId, isWalPrivate: settings.wal.kind === "memory" };
   const obstacles = [
     ...(await findStoreObstacles({
@@ -88,8 +91,9 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
       lastReportedSegment: (name) => lastReportedDurableNumber(reader, name),
       assertDead,
       databaseMovedFrom,
-      hasUnmirroredMarkers: settings.isMirrored && settings.metadata.kind === "postgres",
+      hasUnmirroredMarkers: isMirroredPostgres,
     })),
+    ...(isMirroredPostgres ? await findMirroredLoss(checkMirror) : []),
     ...(await findUnsharedStores({ sql: watch.sql, clock, log, stopping: watch.signal, store, wal, metadata, settings: own })),
   ];
   // These come before a running old node, which an upgrade stops anyway. They would otherwise be found only during the outage.

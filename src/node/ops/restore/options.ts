@@ -11,6 +11,8 @@ export interface RestoreOptions {
   readonly wal: WalStore;
   /** Opens an empty database, discarding the one from any previous call. */
   readonly openDatabase: () => Promise<SqlStore>;
+  /** Is given the complete database, before that is closed. */
+  readonly onRestored?: (sql: SqlStore, clusterIdentity: string) => Promise<void>;
   readonly clusterId: string;
   readonly nodeId: number;
   readonly clock: Clock;

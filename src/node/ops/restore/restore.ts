@@ -1,5 +1,5 @@
 /**
- * Rebuilds a node's lost database from its bucket alone.
+ * Rebuilds a lost database from its bucket alone.
  *
  * 1. Import the mirror's newest complete snapshot and the log after it into an empty database, and load them with the regular
  *    metadata log. If a snapshot is corrupt, use the previous one.
@@ -12,7 +12,7 @@
  * 6. If a registration wrote to a bucket with a different name and has no segments here, end its WAL here with a tombstone.
  *
  * Invariants:
- * - Nothing is written to the bucket until all checks have passed, and nothing is ever deleted from it.
+ * - Nothing is written to the bucket until all checks have passed, and these steps delete nothing from it.
  * - Every step can be repeated: an interrupted restore only leaves a longer log for the next one.
  */
 
@@ -116,6 +116,7 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   const { self, kept } = await registerRestore(options, log, seen);
   await mirrorRestored(options, log);
   await endMovedWals(options, log, wal.moved, self);
+  await options.onRestored?.(log.sql, metadata.clusterIdentity);
   return {
     clusterIdentity: metadata.clusterIdentity,
     snapshotIndex,

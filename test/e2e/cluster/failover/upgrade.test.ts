@@ -14,7 +14,7 @@ import { extractRelease, FLOOR_COMMIT, isReleaseThere, RELEASE_MISSING } from ".
 import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
 import type { Program } from "../node-process.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
-import { program } from "../test-node.ts";
+import { program, type TestNode } from "../test-node.ts";
 import { WrittenTopic } from "../topics/written-topic.ts";
 
 const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
@@ -67,6 +67,10 @@ async function moveTo(cluster: PostgresCluster, toNode: number, stream: string, 
     await fetch(`${admin}/transfer`, { method: "POST", headers: { "content-type": "application/json" }, body });
     return false;
   });
+}
+
+async function mirrorOf(node: TestNode) {
+  return JSON.parse(String((await node.admin("/admin/cluster")).body)).mirror;
 }
 
 /** For two nodes. The way back is open only while an old node runs. */
@@ -194,7 +198,7 @@ describeOnPostgres("a cluster of the floor release", (server) => {
     );
 
     test.skipIf(isSkipped).each(["stopped", "killed"])(
-      "keeps that release out once its last node has been %s",
+      "keeps that release out, and starts the mirror, once its last node has been %s",
       async (end) => {
         using release = await extractRelease(FLOOR_COMMIT);
         const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri(`/last-${end}`) };
@@ -204,9 +208,10 @@ describeOnPostgres("a cluster of the floor release", (server) => {
         const load = await ClusterLoad.start(cluster, 2, PAUSE_MS);
         try {
           await replace(cluster, load, 1, program);
-          expect(isRaised()).toBe(false);
+          expect([isRaised(), await mirrorOf(upgraded)]).toEqual([false, null]);
           await (end === "stopped" ? old.process.stop() : old.process.kill());
           await eventually("the log is raised", isRaised, START_MS_MAX);
+          await eventually("the mirror has started", async () => (await mirrorOf(upgraded))?.coveredIndex > 0, START_MS_MAX);
           await expect(cluster.spawn(2).ready(START_MS_MAX)).rejects.toThrow();
           expect(old.process.logTail()).toContain("command version");
           old.program = program;

@@ -2,7 +2,7 @@
 
 import { sameRegistration } from "../../../../domain/identity/registration.ts";
 import { inspectWal, type ReadableWal, type TakenWal } from "../../../../engine/recovery/wal-takeover.ts";
-import type { DatabaseDump, LogRow, SqlStore } from "../../../../io/sql/sql-store.ts";
+import type { DatabaseDump, LogRow, SnapshotRow, SqlStore } from "../../../../io/sql/sql-store.ts";
 import { SQLITE_MEMORY_PATH } from "../../../../io/sql/sqlite/open.ts";
 import { SqliteStore } from "../../../../io/sql/sqlite/sqlite-store.ts";
 import { assert } from "../../../../lib/assert.ts";
@@ -66,6 +66,16 @@ export async function importDump(sql: SqlStore, { clusterIdentity, snapshotHead,
   for (let at = 0; at < logRows.length; at += PAGE_ROWS) {
     await sql.importPart({ snapshotRows: [], snapshotHead: null, logRows: logRows.slice(at, at + PAGE_ROWS) });
   }
+}
+
+/** Reads a whole database that no node uses. */
+export async function readDump(sql: SqlStore, clusterIdentity: string): Promise<DatabaseDump> {
+  const snapshotRows: SnapshotRow[] = [];
+  const snapshotHead = await sql.readSnapshot((rows) => void snapshotRows.push(...rows));
+  // A node verifies the snapshot against the row at its index.
+  const logRows = await readLogAbove(sql, Math.max(0, snapshotHead.index - 1));
+  assert(logRows !== null, "the log has the rows from its snapshot on");
+  return { clusterIdentity, snapshotHead, snapshotRows, logRows };
 }
 
 /** A recovery replays from the position of the fence, even if more has been uploaded since. */

@@ -6,7 +6,7 @@ import { FileObjectStore } from "../../../../src/io/storage/file/file-object-sto
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { type RestoreToFileOptions, restoreToFile } from "../../../../src/node/ops/restore/to-file.ts";
+import { type FromMirrorOptions, restoreFromMirror } from "../../../../src/node/ops/restore/from-mirror.ts";
 import { startLockHolder } from "../../../io/storage/file/lock-holder.ts";
 import { CLUSTER, MirrorFixture } from "../../../metadata/mirror/mirror-fixture.ts";
 import { codeOf } from "../../../support/code-of.ts";
@@ -39,7 +39,7 @@ test("a restore from an unresponsive endpoint times out and names the endpoint",
     wal: { kind: "bucket", id: -2, config, parameters },
   } as const;
   const clock = new HastyClock({ haste: 600 });
-  const options: RestoreToFileOptions = {
+  const options: FromMirrorOptions = {
     locations: places,
     nodeId: 1,
     isForced: false,
@@ -48,13 +48,13 @@ test("a restore from an unresponsive endpoint times out and names the endpoint",
     log: silentLog,
     onProgress: () => undefined,
   };
-  const error = await restoreToFile(options).catch((thrown: unknown) => thrown);
+  const error = await restoreFromMirror(options).catch((thrown: unknown) => thrown);
   expect(String(error)).toContain(`s3://b2b at ${endpoint} still cannot be used`);
   restore();
 }, 180_000);
 
 /** Writes the mirror of a small cluster to the directory, and returns the options to restore it there. */
-async function writeMirror(root: string): Promise<RestoreToFileOptions> {
+async function writeMirror(root: string): Promise<FromMirrorOptions> {
   const fixture = new MirrorFixture();
   fixture.addStreams(20);
   await fixture.mirror().cover(fixture.head);
@@ -78,7 +78,7 @@ async function writeMirror(root: string): Promise<RestoreToFileOptions> {
 test("of two concurrent restores to one path, one creates the database and the other is rejected", async () => {
   await using temporary = await makeTemporaryFolder();
   const options = await writeMirror(temporary.path);
-  const ends = await Promise.allSettled([restoreToFile(options), restoreToFile(options)]);
+  const ends = await Promise.allSettled([restoreFromMirror(options), restoreFromMirror(options)]);
   expect(ends.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
   const rejection = ends.find((end) => end.status === "rejected");
   expect(isPicoError(rejection?.reason, "locked")).toBeTrue();
@@ -93,12 +93,12 @@ test("files left by a killed restore do not block the next one", async () => {
   const path = `${temporary.path}/meta.db`;
   const killed = await startLockHolder(`${path}.unfinished-lock`);
   await Bun.write(`${path}.unfinished`, "half a database");
-  const rejection = await restoreToFile(options).catch((thrown: unknown) => thrown);
+  const rejection = await restoreFromMirror(options).catch((thrown: unknown) => thrown);
   expect(isPicoError(rejection, "locked")).toBeTrue();
   expect(String(rejection)).toContain(`process ${killed.pid} is restoring`);
   expect(await Bun.file(`${path}.unfinished`).text()).toBe("half a database");
   await killed.kill();
-  expect((await restoreToFile(options)).streams).toBe(20);
+  expect((await restoreFromMirror(options)).streams).toBe(20);
   expect(existsSync(path)).toBeTrue();
 });
 
@@ -110,12 +110,12 @@ test("a database that was not checkpointed on close does not get the target's na
   const close = spyOn(SqliteStore.prototype, "close").mockImplementation(async function (this: SqliteStore) {
     opened.push(this);
   });
-  const rejection = await restoreToFile(options).catch((thrown: unknown) => thrown);
+  const rejection = await restoreFromMirror(options).catch((thrown: unknown) => thrown);
   close.mockRestore();
   expect(isPicoError(rejection, "database_failed")).toBeTrue();
   expect(existsSync(`${temporary.path}/meta.db`)).toBeFalse();
   for (const store of opened) await store.close();
-  expect((await restoreToFile(options)).streams).toBe(20);
+  expect((await restoreFromMirror(options)).streams).toBe(20);
 });
 
 test("a restore replaces an empty file, but not a leftover -wal file or a database created meanwhile", async () => {
@@ -123,16 +123,16 @@ test("a restore replaces an empty file, but not a leftover -wal file or a databa
   const options = await writeMirror(temporary.path);
   const path = `${temporary.path}/meta.db`;
   await Bun.write(`${path}-wal`, "the log of a database");
-  expect(await codeOf(() => restoreToFile(options))).toBe("settings");
+  expect(await codeOf(() => restoreFromMirror(options))).toBe("settings");
   await fs.rm(`${path}-wal`);
   // A rejected restore leaves no files.
   expect((await fs.readdir(temporary.path)).filter((name) => name.startsWith("meta.db"))).toEqual([]);
   const meanwhile = () => writeFileSync(path, "another database");
-  await restoreToFile({ ...options, onProgress: ({ step }) => step === "mirror" && meanwhile() }).then(
+  await restoreFromMirror({ ...options, onProgress: ({ step }) => step === "mirror" && meanwhile() }).then(
     () => expect.unreachable(),
     () => {},
   );
   expect(await Bun.file(path).text()).toBe("another database");
   await Bun.write(path, "");
-  expect((await restoreToFile(options)).streams).toBe(20);
+  expect((await restoreFromMirror(options)).streams).toBe(20);
 });
