@@ -18,8 +18,8 @@ const RUN_BLOCK = 1;
 /** Bytes in memory or in a file. */
 export interface ZstdInput {
   readonly sizeBytes: number;
-  /** Returns fewer bytes at the end of the input. */
-  read(position: number, length: number): Uint8Array;
+  /** Reads a little-endian number of up to four bytes. Those beyond the end of the input count as 0. */
+  readonly numberAt: (position: number, length: number) => number;
 }
 
 /**
@@ -27,7 +27,7 @@ export interface ZstdInput {
  * decoder reports neither a frame that lacks its end nor bytes that follow it.
  */
 export function endOfZstdFrame(input: ZstdInput, start: number): number | null {
-  const numberAt = (position: number, length: number): number => littleEndian(input.read(position, length));
+  const { numberAt } = input;
   if (start + MAGIC_BYTES >= input.sizeBytes) return Number.POSITIVE_INFINITY;
   const magic = numberAt(start, MAGIC_BYTES);
   if ((magic & ~0xf) === SKIPPABLE_MAGIC) {
@@ -59,14 +59,15 @@ export function findZstdFramingProblem(input: ZstdInput): string | null {
   return null;
 }
 
+/** Reading it allocates nothing, because a request can have millions of empty blocks. */
 export function zstdInputOf(bytes: Uint8Array): ZstdInput {
-  return { sizeBytes: bytes.length, read: (position, length) => bytes.subarray(position, position + length) };
+  return { sizeBytes: bytes.length, numberAt: (position, length) => littleEndian(bytes, position, length) };
 }
 
 /** Whether the bytes are exactly one frame, which needs no dictionary. */
 export function isOneZstdFrame(bytes: Uint8Array): boolean {
   const input = zstdInputOf(bytes);
-  if (littleEndian(input.read(0, MAGIC_BYTES)) !== MAGIC || (bytes[DESCRIPTOR_AT] ?? 0) & DICTIONARY_MASK) return false;
+  if (input.numberAt(0, MAGIC_BYTES) !== MAGIC || (bytes[DESCRIPTOR_AT] ?? 0) & DICTIONARY_MASK) return false;
   return endOfZstdFrame(input, 0) === bytes.length;
 }
 
@@ -74,7 +75,7 @@ export function isOneZstdFrame(bytes: Uint8Array): boolean {
 export function zstdContentBytes(bytes: Uint8Array): number | null {
   const { at, length } = sizeFieldOf(bytes[DESCRIPTOR_AT] ?? 0);
   if (length === 0 || !isOneZstdFrame(bytes)) return null;
-  return littleEndian(bytes.subarray(at, at + length)) + (length === 2 ? TWO_BYTE_SIZE_MIN : 0);
+  return littleEndian(bytes, at, length) + (length === 2 ? TWO_BYTE_SIZE_MIN : 0);
 }
 
 /** Locates the content size, which ends the header of a frame. */
@@ -89,6 +90,8 @@ function sizeFieldOf(descriptor: number): { readonly at: number; readonly length
   };
 }
 
-function littleEndian(bytes: Uint8Array): number {
-  return bytes.reduceRight((value, byte) => value * 256 + byte, 0);
+function littleEndian(bytes: Uint8Array, position: number, length: number): number {
+  let value = 0;
+  for (let at = position + length - 1; at >= position; at--) value = value * 256 + (bytes[at] ?? 0);
+  return value;
 }

@@ -2,7 +2,7 @@
 
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
-import { findZstdFramingProblem } from "../../../lib/encoding/zstd-frame.ts";
+import { findZstdFramingProblem, zstdInputOf } from "../../../lib/encoding/zstd-frame.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import { compressionOf, MAGIC_BYTES } from "../../append/compression.ts";
@@ -42,7 +42,8 @@ export async function openDecompressed(path: string, signal?: AbortSignal, makeR
 }
 
 function checkZstdFrames(file: InputFile): void {
-  const problem = findZstdFramingProblem(file);
+  const numberAt = (position: number, length: number): number => zstdInputOf(file.read(position, length)).numberAt(0, length);
+  const problem = findZstdFramingProblem({ sizeBytes: file.sizeBytes, numberAt });
   if (problem !== null) throw new Error(problem);
 }
 
