@@ -32,7 +32,7 @@ const CHANGED_FILES: [string, string, string[]][] = [
   ["header.csv", 'id,"a\r\nb"\r\n1,x\r\n', [String.raw`{"id":"1","a\nb":"x"}`]],
   ["first-row.jsonl", '{"a":NaN}\n', ['{"a":NaN}']],
   ["later-row.json", '[{"a":1},{"a":-Infinity}]', ['{"a":1}', '{"a":-Infinity}']],
-  ["commas.tsv", "id,name\n1,Ada\n", ['{"id":"1","name":"Ada"}']],
+  ["commas.tsv", "last, first\nLane, Ada\n", ['{"last":"Lane","first":"Ada"}']],
   [
     "converted.csv",
     "segment,seq,timestamp,key,value\n0,0,2030-01-31 09:00:00,k,1\n",

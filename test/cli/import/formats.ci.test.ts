@@ -88,9 +88,16 @@ describe("CSV", () => {
     ["people.tsv", "name\nLane, Ada\n", "", ['{"name":"Lane, Ada"}']],
     ["people.tsv", "Name\nLane, Ada\nKim; Bo\n", "", ['{"Name":"Lane, Ada"}', '{"Name":"Kim; Bo"}']],
     ["people.TSV", "name, first\tcity\nLane, Ada\tOslo\n", "", ['{"name, first":"Lane, Ada","city":"Oslo"}']],
+    ["people.tsv", "last, first\nLane, Ada\n", "", ['{"last, first":"Lane, Ada"}']],
+    ["people.tsv", "x,y\n1,2\n", "--delimiter tab", ['{"x,y":"1,2"}']],
     ["people.tsv", "name,city\nAda,Oslo\n", "--delimiter ,", ['{"name":"Ada","city":"Oslo"}']],
   ])("%s with %j is split at tabs, unless a delimiter is given", async (name, content, flags, bodies) => {
     expect(await importFile(name, content, flags)).toMatchObject({ exitCode: 0, records: bodies.map((body) => `null ${body}`) });
+  });
+
+  test.each([",", ";"])("a .tsv file whose header has %s and no tab is refused with both remedies", async (delimiter) => {
+    const content = "name,city\nAda,Oslo\n".replaceAll(",", delimiter);
+    expect(await importFile("a.tsv", content)).toEqual(rejected(`add --delimiter '${delimiter}', or --delimiter tab`));
   });
 
   const commentsOf = (count: number, lineOf: (n: number) => string) => Array.from({ length: count }, (_, n) => `${lineOf(n)}\n`).join("");
