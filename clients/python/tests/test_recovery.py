@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from picomq_client import Client, PermanentError, PicoError, RedriveResult, SkippedCall, SkippedChildren
+from picomq_client import Client, PermanentError, PicoError, RedriveResult, SkippedCall, SkippedChildren, StepError
 from support.proxy import LOSE_RESPONSE, PASS, first, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -278,3 +278,41 @@ def test_a_rerun_does_not_start_a_step_that_has_lost_against_a_kept_sleep(queue,
     job.rerun(from_step="mail")
     start_worker(queue, race)
     assert (job.result(), shipments) == ("sent", [])
+
+
+def test_a_rerun_that_would_forget_a_refund_needs_force(queue):
+    def handler(job):
+        job.step("charge", int)
+        try:
+            job.step("ship", fail, None)
+        except StepError:
+            job.step("refund", int)
+            raise
+
+    job = queue.job(queue.send("order"))
+    deliver(queue, handler)
+    with pytest.raises(PicoError, match="confirm with force"):
+        job.rerun(from_step="ship")
+    assert [step.name for step in queue.job(job.rerun(from_step="ship", force=True)).steps()] == ["charge"]
+
+
+def test_a_child_waits_for_its_dead_parent_and_then_runs_for_the_rerun(pico, queue, name):
+    children = pico.queue(f"{name}-children")
+    children.create()
+    parent = queue.job(queue.send(None, output=True))
+
+    async def handler(job, mail):
+        bill = asyncio.create_task(job.call_async("bill", children, 7))
+        await job.sleep_async("pause", 0)
+        return [await job.step_async("mail", mail, "sent"), await bill]
+
+    def fail_after_call(_):
+        wait_until(lambda: parent.describe().children is not None)
+        fail(None)
+
+    deliver(queue, lambda job: asyncio.run(handler(job, fail_after_call)))
+    assert children.receive() == []
+    assert children.describe().children_of_dead_parents == 1
+    parent.rerun(keep_steps=True)
+    run_family(queue, lambda job: asyncio.run(handler(job, str)), children, lambda job: job.json() * 2)
+    assert parent.result() == ["sent", 14]

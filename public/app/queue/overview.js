@@ -162,11 +162,13 @@ function readerWarning({ kind, name, stream, messages, bytes, idleMs, unreachabl
   return `${kept}, which is behind. Let it catch up, or delete it if it is no longer used.`;
 }
 
-function warningsOf({ paused, stalled, estimated, lost, held, slowestReader }) {
+function warningsOf({ paused, stalled, estimated, lost, held, slowestReader, childrenOfDeadParents }) {
   return [
     paused && "The queue is paused, so its workers get no jobs.",
     stalled !== null && `The queue is stalled: ${stalled}.`,
     estimated && "The counts are estimates, because the node is short of memory. Delayed jobs and duplicates may count as ready.",
+    childrenOfDeadParents > 0 &&
+      `Waiting for a dead parent: ${formatNumberOf(childrenOfDeadParents, "ready job")}. Redrive, rerun or discard the parents.`,
     held && heldWarning(held),
     slowestReader && readerWarning(slowestReader),
     lost > 0 && `A trim, retention or a delete removed ${formatNumberOf(lost, "unfinished message")} from the source.`,

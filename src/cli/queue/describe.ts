@@ -43,6 +43,10 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
       if (succeeded + failed > 0) lines.push(`succeeded=${succeeded} failed=${failed}`);
       await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : lines);
       if (blocked > 0) printNote(call.self, `blocked by ${describeBlockers(status)}: ${blocked} of the ${ready} ready`);
+      if (status.childrenOfDeadParents) {
+        const waiting = `waiting for a dead parent: ${status.childrenOfDeadParents} of the ${ready} ready`;
+        printNote(call.self, `${waiting}; redrive, rerun or discard the parents`);
+      }
       if (status.pausedKeyCount) printNote(call.self, describePausedKeys(status));
       if (status.estimated === true) printNote(call.self, "the counts are estimates, because the node is short of memory");
       if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);

@@ -53,7 +53,7 @@ test.each([[[]], [["--text", "no luck"]]])("a redrive with %j skips a child whos
   await using scene = await withDeadParent();
   const self = new FakeProcess({ environment: { PICO_ENDPOINT: scene.node.url } });
   expect(await runProgram(["queue", "redrive", scene.children.name, ...filter], self)).toBe(0);
-  expect(self.errorText).toMatch(/^redriven=1\npico: the redrive has skipped 1 dead child, because its parent may have gone on/);
+  expect(self.errorText).toMatch(/^redriven=1\npico: the redrive has skipped 1 dead letter, because .* its parent may have gone on/);
   expect(await scene.children.describe()).toMatchObject({ ready: 1, dead: 1 });
 });
 
@@ -82,10 +82,50 @@ test.each([
       throw error;
     });
   });
-  const { stderr } = await scene.run("rerun", [scene.ref, "--from", "ship"], { ...TERMINAL, input: "y\n" });
+  const { stderr } = await scene.run("rerun", [scene.ref, "--from", "ship", ...(hasRefund ? ["--force"] : [])], {
+    ...TERMINAL,
+    input: "y\n",
+  });
   const warning = / {2}step "refund"\npico: the failure of the step "ship" is final.*:\n {2}step "charge"\n.*Rerun the job\?/;
   expect(stderr).toMatch(hasRefund ? warning : / {2}step "ship"\n.*Rerun the job\?/);
   expect((await scene.job.describe()).state).toBe("done");
+});
+
+test.each([[[]], [["--yes"]]])(
+  "a rerun with %j that would forget a refund is refused without a question, and names --force",
+  async (flags) => {
+    await using scene = await withCommands(await CallScene.withParent({ attemptsMax: 1 }));
+    await scene.deliver(async (job) => {
+      await job.step("charge", () => 1);
+      await job.step("ship", fail).catch(() => job.step("refund", () => 1).then(fail));
+    });
+    const { exitCode, stderr } = await scene.run("rerun", [scene.ref, "--from", "ship", ...flags], { ...TERMINAL, input: "y\n" });
+    expect([exitCode, stderr]).toEqual([1, expect.stringContaining("confirm with --force")]);
+    expect(stderr).not.toContain("Rerun the job?");
+    expect((await scene.job.describe()).state).toBe("dead");
+  },
+);
+
+test.each([[[]], [["--text", "no luck"]]])("a redrive with %j skips a job whose id a newer one has taken", async (filter) => {
+  await using scene = await withCommands(await CallScene.withParent({ attemptsMax: 1, deduplicationMs: 1000 }));
+  await scene.deliver(() => {});
+  await scene.queue.send("first", { id: "order" });
+  await scene.deliver(fail);
+  await eventually(async () => (await Array.fromAsync(scene.queue.deadLetters())).length === 1);
+  await scene.cluster.clock.advance(2000);
+  await scene.queue.send("second", { id: "order" });
+  const { stderr } = await scene.run("redrive", filter);
+  expect(stderr).toMatch(/^redriven=0\npico: the redrive has skipped 1 dead letter, because a newer job has taken its id/);
+});
+
+test("the description of a queue says how many children wait for a dead parent", async () => {
+  await using scene = await withCommands(await CallScene.withParent({ attemptsMax: 1 }));
+  const failLater = () => eventually(async () => (await scene.callNames()).includes("bill")).then(fail);
+  await scene.deliver((job) => Promise.all([job.call("bill", scene.children, 7), job.step("charge", failLater)]));
+  expect(await scene.children.receive()).toEqual([]);
+  const self = new FakeProcess({ environment: { PICO_ENDPOINT: scene.node.url } });
+  await runProgram(["queue", "describe", scene.children.name], self);
+  expect(self.errorText).toContain("waiting for a dead parent: 1 of the 1 ready");
 });
 
 test("a plain redrive leaves the children dead, and mentions --children", async () => {
@@ -96,7 +136,7 @@ test("a plain redrive leaves the children dead, and mentions --children", async 
 
 test("without a terminal, a rerun lists the repeated steps, does not ask, and prints only the new reference", async () => {
   await using scene = await withDeadParent();
-  const { exitCode, stdout, stderr } = await scene.run("rerun", [scene.ref, "--from", NAME, "--body", "12345678901234567890"]);
+  const { exitCode, stdout, stderr } = await scene.run("rerun", [scene.ref, "--from", NAME, "--force", "--body", "12345678901234567890"]);
   const { duplicateOf } = await scene.job.describe();
   expect([exitCode, stdout]).toEqual([0, `${duplicateOf}\n`]);
   expect(stderr).toMatch(/^kept=1 repeated=2\npico: .*a repeated charge charges again:\n {2}call "<b>&\\"é"\n {2}call "bill"\n/);
@@ -152,7 +192,7 @@ test.each([[[]], [["--text", "e"]]])("--children %j leaves a child dead whose pa
   expect((await Array.fromAsync(scene.queue.deadLetters())).map((letter) => letter.json())).toEqual([1]);
   expect(stdout).toBe(filter.length === 0 ? "" : `${scene.ref}\n`);
   expect(stderr).toContain("redriven=2\n");
-  expect(stderr).toContain(filter.length === 0 ? "has skipped 1 dead child" : 'the call "pay" keeps 1 dead child');
+  expect(stderr).toContain(filter.length === 0 ? "has skipped 1 dead letter" : 'the call "pay" keeps 1 dead child');
   if (filter.length > 0) expect(stderr).toContain("the earliest step that the job has undone");
 });
 
@@ -192,27 +232,10 @@ test("a confirmation does not apply to a job that has run since its steps were l
   expect((await scene.job.describe()).state).toBe("dead");
 });
 
-test.each([
-  {
-    obstacle: "the job is not dead",
-    async prepare(scene: CallScene) {
-      await scene.deliver(fail);
-      await scene.job.rerun();
-    },
-  },
-  {
-    obstacle: "has children that have not ended",
-    async prepare(scene: CallScene) {
-      const failLater = async () => {
-        await eventually(async () => (await scene.callNames()).includes("bill"));
-        await fail();
-      };
-      await scene.deliver((message) => Promise.all([message.call("bill", scene.children, 7), message.step("charge", failLater)]));
-    },
-  },
-])("a rerun gives up at the first refusal of its preview: $obstacle", async ({ obstacle, prepare }) => {
+test("a rerun gives up at the first refusal of its preview", async () => {
   await using scene = await withCommands(await CallScene.withParent({ attemptsMax: 1 }));
-  await prepare(scene);
+  await scene.deliver(fail);
+  await scene.job.rerun();
   const rerunMethods: string[] = [];
   await using proxy = Bun.serve({
     hostname: "127.0.0.1",
@@ -225,7 +248,7 @@ test.each([
   });
   const words = [scene.ref, "--from", "charge", "--retry-sec", "2", "--endpoint", proxy.url.origin];
   const { exitCode, stderr } = await scene.run("rerun", words);
-  expect([exitCode, stderr, rerunMethods]).toEqual([1, expect.stringContaining(obstacle), ["GET"]]);
+  expect([exitCode, stderr, rerunMethods]).toEqual([1, expect.stringContaining("the job is not dead"), ["GET"]]);
 });
 
 test.each([

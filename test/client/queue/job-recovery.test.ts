@@ -288,3 +288,31 @@ test.each([
   expect(await scene.deliverParent()).toBe("dead");
   expect(await scene.callNames()).toEqual(["bill"]);
 });
+
+test("a rerun that would forget a refund needs force", async () => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  await scene.deliver(async (job) => {
+    await job.step("charge", () => 1);
+    await job.step("ship", fail).catch(() => job.step("refund", () => 1).then(fail));
+  });
+  await expect(scene.job.rerun({ from: "ship" })).rejects.toMatchObject({ code: "bad_request", message: expect.stringContaining("force") });
+  const ref = await scene.job.rerun({ from: "ship", force: true });
+  expect((await scene.queue.job(ref).steps()).map(({ name }) => name)).toEqual(["charge"]);
+});
+
+test("a child that has waited for its dead parent gives its result to the rerun that keeps its call", async () => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  const failLater = () => eventually(async () => (await scene.callNames()).includes("bill")).then(fail);
+  const handlerWith = (mail) => (job) => Promise.all([job.call("bill", scene.children, 7), job.step("mail", mail)]);
+  expect(await scene.deliver(handlerWith(failLater))).toBe("dead");
+  expect(await scene.children.receive()).toEqual([]);
+  const ref = await scene.job.rerun({ from: "mail" });
+  await scene.deliver(handlerWith(() => "sent"));
+  await scene.cluster.clock.advance(1000);
+  const stop = new AbortController();
+  const working = scene.children.work((job) => job.json() * 2, { signal: stop.signal });
+  await eventually(async () => (await scene.queue.job(ref).describe()).state === "ready").finally(() => stop.abort());
+  await working;
+  await scene.deliver(handlerWith(fail));
+  expect(await scene.job.result()).toEqual([14, "sent"]);
+});

@@ -105,7 +105,7 @@ describeInBrowser("recovering a workflow", () => {
   );
 
   test(
-    "after a refund, an edit preselects no step, and both dialogs list the kept steps",
+    "after a refund, an edit preselects no step, and both dialogs list the kept steps and ask to confirm them",
     async () => {
       const queue = await createQueue("refunded");
       const ref = await queue.send("order");
@@ -118,6 +118,8 @@ describeInBrowser("recovering a workflow", () => {
       await button(page, "Rerun from here: ship").click();
       await page.getByRole("dialog").getByText('The failure of the step "ship" is final').waitFor();
       expect([await keptSteps(), await repeatedSteps(page)]).toEqual([["step charge"], ["step ship", "step refund"]]);
+      await button(page, "Rerun").click();
+      await page.getByText("or confirm that there is none").waitFor();
       await page.keyboard.press("Escape");
 
       await button(page, "Edit").click();
@@ -127,6 +129,8 @@ describeInBrowser("recovering a workflow", () => {
       await page.getByLabel("Run again from").selectOption("step charge");
       await page.getByText("keeps 0 of the stored steps").waitFor();
       expect([await keptSteps(), await repeatedSteps(page)]).toEqual([[], ["step charge", "step ship", "step refund"]]);
+      await page.getByLabel("Run again from").selectOption("step ship");
+      await page.getByLabel("The job has undone none of the kept steps").check();
       await button(page, "Replace the letter").click();
       await stateIs(page, "replaced");
     },
@@ -207,7 +211,9 @@ describeInBrowser("recovering a workflow", () => {
       const letters = await Array.fromAsync(queue.deadLetters());
       expect(letters.map((letter) => letter.json())).toEqual(["optional part"]);
       const redriven = query === "" ? "2 dead letters" : "1 dead letter, with 1 dead descendant";
-      expect(report).toStartWith(`Redrove ${redriven}, and left 1 child whose parent may have gone on without it`);
+      expect(report).toStartWith(
+        `Redrove ${redriven}, and left 1 letter whose id a newer job has taken, or whose parent may have gone on without it`,
+      );
     },
     TEST_MS_MAX,
   );

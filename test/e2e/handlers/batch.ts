@@ -12,7 +12,7 @@ import { History } from "./history.ts";
 import { JobDriver } from "./job-driver.ts";
 import type { Case } from "./program.ts";
 import { startProxy } from "./proxy.ts";
-import { planRerun } from "./reruns.ts";
+import { planRerun, rerunAsPlanned } from "./reruns.ts";
 import { startWorker } from "./workers.ts";
 
 const QUEUE_SETTINGS = { leaseMs: 3000, backoffMs: 0, attemptsMax: 100 };
@@ -85,9 +85,9 @@ async function runInOneQueue(stage: Stage, cases: Case[]): Promise<History[]> {
     for (const event of earlyEvents) if (event.job === ref) driver.onEvent(event);
     await driver.drive();
     if (!history.hasDied) return history;
-    const { from, value, history: next } = await planRerun(`${stage.nodeUrl}/_sys/queues/${queueName}/messages/${ref}`, history, children);
-    families.set(ref, children).set(family, new Children(childQueue, family, next, over.signal));
-    history.replacement = await drive({ ref: await queue.job(sentRef).rerun({ from, value }), sentRef }, next, family);
+    const plan = await planRerun(`${stage.nodeUrl}/_sys/queues/${queueName}/messages/${ref}`, history, children);
+    families.set(ref, children).set(family, new Children(childQueue, family, plan.history, over.signal));
+    history.replacement = await drive({ ref: await rerunAsPlanned(queue.job(sentRef), history, plan), sentRef }, plan.history, family);
     return history;
   };
 

@@ -5,10 +5,15 @@ import type { HandlerEvent } from "./events.ts";
 import { type ChildHistory, type History, ofType } from "./history.ts";
 import { type ChildBody, HOUR_MS } from "./program.ts";
 
+/** A child that is woken usually starts within this time. */
+const WAKE_MS = 300;
+
 export class Children {
   /** Each resolves once its child may end. */
   readonly #permissions = new Map<ChildHistory, PromiseWithResolvers<void>>();
   readonly #redriven = new Set<ChildHistory>();
+  /** The reference of each delivery of a child, in order. */
+  readonly #deliveredRefs: string[] = [];
 
   constructor(
     private readonly queue: PicoQueue<ChildBody>,
@@ -31,6 +36,7 @@ export class Children {
   async handle(message: QueueMessage<ChildBody>): Promise<unknown> {
     const body = message.json();
     const child = this.history.children.find(({ name }) => name === body.name);
+    this.#deliveredRefs.push(message.ref);
     if (this.#redriven.has(child)) return "redriven";
     if (!body.isGrandchild) child.refs.add(message.ref);
     if (child.kind === "calling" && !body.isGrandchild) {
@@ -55,6 +61,20 @@ export class Children {
   /** Lets the children of this call end. */
   answer(call: string): void {
     for (const child of this.history.childrenOf(call)) this.#permit(child);
+  }
+
+  /** Lets the children of these calls end, and returns the names of those that were asleep and have started all the same. */
+  async answerWhileParentIsDead(calls: readonly string[]): Promise<string[]> {
+    const sleeping: ChildHistory[] = [];
+    for (const child of calls.flatMap((call) => this.history.childrenOf(call)).filter(({ kind }) => kind === "sleeping")) {
+      const statuses = await Promise.all(Array.from(child.refs, (ref) => this.queue.job(ref).describe()));
+      if (statuses.length > 0 && statuses.every(({ state }) => state === "delayed")) sleeping.push(child);
+    }
+    const countBefore = this.#deliveredRefs.length;
+    for (const call of calls) this.answer(call);
+    if (sleeping.length > 0) await Bun.sleep(WAKE_MS);
+    const started = this.#deliveredRefs.slice(countBefore);
+    return sleeping.filter(({ refs }) => started.some((ref) => refs.has(ref))).map(({ name }) => name);
   }
 
   /** Returns the children that wait or run, or whose own child does. It lists the queue, since some may never have been delivered. */

@@ -37,6 +37,8 @@ export const LAWS = {
   21: "A job does not succeed while a step that nothing awaits has not.",
   22: "A dead letter names the innermost failed step, and has its attempts. A redrive repeats that step, unless it was compensated.",
   23: "A worker of the floor release gets no job that has a failed attempt.",
+  24: "No child starts while its parent is dead.",
+  25: "A rerun from a failure needs force if it keeps an earlier step and forgets a later one.",
 };
 
 const ANSWER_DELAY_MS_MAX = 5000;

@@ -1,12 +1,10 @@
 /** Prepares the rerun of a job that the driver has rejected, and checks what the new job's handler sees of the old one. */
-import { isOfCall, keptRecords, listedNames, nameOf, openCalls } from "../../services/queues/model/reruns/rules.ts";
-import { eventually } from "../../support/eventually.ts";
+import { isStreamError, type PicoJob } from "../../../src/client/index.ts";
+import { isOfCall, keptRecords, listedNames, nameOf, needsForce, openCalls } from "../../services/queues/model/reruns/rules.ts";
 import type { Children } from "./children.ts";
 import { beforeFirstError, History, ofType } from "./history.ts";
 import { type Block, isCall } from "./program.ts";
 
-const CHILDREN_END_MS_MAX = 60_000;
-const POLL_MS = 100;
 /** The server's clock may differ a little from that of the worker. */
 const CLOCK_ERROR_MS = 100;
 
@@ -16,23 +14,19 @@ export interface PlannedRerun {
   readonly value: Block | undefined;
   /** That of the new job. */
   readonly history: History;
+  readonly needsForce: "yes" | "no" | "open";
 }
 
-/** Chooses the step, and lets the children of the earlier calls end, since the rerun is refused until then. */
+/** Chooses the step, and lets the children of the earlier calls end. Those that are not running can do so only after the rerun. */
 export async function planRerun(jobUrl: string, dead: History, children: Children): Promise<PlannedRerun> {
   const [{ fromShare, edits }, ...laterReruns] = dead.case.reruns;
-  const readRecords = async () => (await (await fetch(`${jobUrl}/steps?marks=true`)).json()).steps;
-  const records = await readRecords();
+  const records = (await (await fetch(`${jobUrl}/steps?marks=true`)).json()).steps;
   const names = [undefined, ...listedNames(records).filter((name) => !hasUnfinishedList(keptRecords(records, name)))];
   const from = names[Math.floor(fromShare * names.length)];
-  let kept = [];
-  const haveEarlierCallsEnded = async () => {
-    kept = keptRecords(await readRecords(), from);
-    for (const call of openCalls(kept)) children.answer(nameOf(call));
-    return openCalls(kept).length === 0;
-  };
-  const describeWait = () => `the earlier calls of seed ${dead.case.seed} have ended. The kept records are ${JSON.stringify(kept)}`;
-  await eventually(describeWait, haveEarlierCallsEnded, CHILDREN_END_MS_MAX, POLL_MS);
+  const kept = keptRecords(records, from);
+  for (const name of await children.answerWhileParentIsDead(openCalls(kept).map(nameOf))) {
+    dead.violations.push({ law: 24, text: `${name} started while its parent was dead` });
+  }
 
   const { seed, program } = dead.case;
   // A new body is refused without a step to run it from.
@@ -41,7 +35,20 @@ export async function planRerun(jobUrl: string, dead: History, children: Childre
   const history = new History({ seed, program: value ?? program, reruns: laterReruns }, { of: dead, from, kept, atMs: Date.now() });
   for (const { name } of kept.filter(({ type }) => type === "signal")) history.signals.set(name, dead.signals.get(name));
   for (const child of history.children) child.mayEnd = isKept(history, child.call);
-  return { from, value, history };
+  return { from, value, history, needsForce: needsForce(records, from) };
+}
+
+/** Reruns the job, and returns the new reference. It uses `force` only after a refusal. */
+export async function rerunAsPlanned(job: PicoJob, dead: History, { from, value, needsForce }: PlannedRerun): Promise<string> {
+  try {
+    const ref = await job.rerun({ from, value });
+    if (needsForce === "yes") dead.violations.push({ law: 25, text: `the rerun from ${from} was accepted without force` });
+    return ref;
+  } catch (error) {
+    if (!isStreamError(error, "bad_request")) throw error;
+    if (needsForce === "no") dead.violations.push({ law: 25, text: `the rerun from ${from} was refused: ${error.message}` });
+    return job.rerun({ from, value, force: true });
+  }
 }
 
 /** The old worker may still be sending the children of such a call. Whether it stores them before the rerun is a matter of chance. */

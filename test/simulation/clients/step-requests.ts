@@ -139,7 +139,9 @@ export class StepRequests {
   async rerun(rerun: Rerun): Promise<void> {
     const { of, replacement, from } = rerun;
     const request = { from, edit: { bodyBase64: btoa(replacement.label), subject: null } };
-    const origin = await this.#ask(of, "latest", `rerun from ${from} as ${replacement.label}`, (jobs, ref) => jobs.rerun(ref, request));
+    const origin = await this.#ask(of, "latest", `rerun from ${from} as ${replacement.label}`, (jobs, ref) =>
+      jobs.rerun(ref, { ...request, isForced: true }),
+    );
     if (origin === null) return;
     this.world.trace.count("steps rerun");
     this.checker.reruns.sawCommitted(rerun, origin);

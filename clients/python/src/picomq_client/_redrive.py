@@ -31,13 +31,13 @@ class RedriveResult:
 
     #: The number of jobs, including this one. It is 0 if the job was not dead.
     redriven: int
-    #: The calls whose children stay dead, because their parent may have gone on without them.
+    #: The calls whose children stay dead, because their parent may have gone on without them, or newer jobs have taken their ids.
     skipped: tuple[SkippedCall, ...]
 
 
 @dataclass(frozen=True)
 class SkippedChildren:
-    """The child jobs that `Queue.redrive` has left dead."""
+    """The jobs that `Queue.redrive` has left dead."""
 
     count: int
     #: With `children`, the calls whose children in other queues are among them.

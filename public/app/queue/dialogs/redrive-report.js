@@ -5,7 +5,8 @@ import { formatCount, formatNumberOf } from "../../format.js";
 import { queueHref } from "../../routes.js";
 
 const SHOWN_CALLS_MAX = 100;
-const SKIPPED_TEXT = "The children of these calls stay dead, because their parent may have gone on without them:";
+const SKIPPED_TEXT =
+  "The children of these calls stay dead, because their parent may have gone on without them, or newer jobs have taken their ids:";
 const REMEDY_TEXT =
   "If such a parent dies again, open it, and choose Rerun from here at the earliest step that it has undone, or else at that call. " +
   "If it has undone nothing and still needs those children, redrive each from its own page, and then the parent.";
@@ -17,10 +18,10 @@ export function showRedriveReport({ redriven, skipped }) {
   else showSkippedCalls(`${summary}.`, skipped);
 }
 
-export function describeSkippedChildren(count) {
+export function describeSkippedLetters(count) {
   return count === 1
-    ? "1 child whose parent may have gone on without it"
-    : `${formatCount(count)} children whose parents may have gone on without them`;
+    ? "1 letter whose id a newer job has taken, or whose parent may have gone on without it"
+    : `${formatCount(count)} letters whose ids newer jobs have taken, or whose parents may have gone on without them`;
 }
 
 /** Skipped calls get a dialog, because a toast would be gone before the user has read them. `summary` ends with a full stop. */

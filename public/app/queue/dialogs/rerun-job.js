@@ -1,6 +1,6 @@
 /** The dialogs that replace a dead job with a new one: from a step of its timeline, or with an edited body. */
 import { holdDialogFor, openDialog, showToast } from "../../dialogs.js";
-import { element, field } from "../../dom.js";
+import { checkboxRow, element, field } from "../../dom.js";
 import { formatCount } from "../../format.js";
 import { errorMessage } from "../../requests.js";
 import { queueHref } from "../../routes.js";
@@ -18,14 +18,16 @@ const CALL_TEXT =
   "A child with an id of yours may be dropped as a duplicate of the old one, so edit that child instead.";
 const UNDONE_TEXT =
   "If the job has undone any step, as with a refund, run it again from the earliest of those. A kept step still counts as done.";
+const FORCE_TEXT = "This rerun forgets steps that came after a failure, and one of them may have undone a kept step.";
 const CHILD_TEXT = "This job is a child. If its parent is dead too, redrive the parent afterwards, so that it gets the new result.";
 
 /** `from` is the name of a step. Rejects if the job cannot be rerun from there. Opens nothing once `signal` aborts. */
 export async function openRerunDialog(name, listed, { from, onReplaced, signal }) {
   const { letter, preview, parentNote } = await prepare(name, listed, from, signal);
   if (isUnwanted(signal)) return;
-  const content = [element("p", {}, REPLACE_TEXT), finalFailureNote(preview), ...previewNodes(preview), parentNote];
-  const submit = () => replace(name, letter, { from }, onReplaced);
+  const confirmation = makeConfirmation(preview);
+  const content = [element("p", {}, REPLACE_TEXT), finalFailureNote(preview), ...previewNodes(preview), ...confirmation.nodes, parentNote];
+  const submit = () => replace(name, letter, { from, ...confirmation.read() }, onReplaced);
   openDialog({ title: `Rerun job ${nameOf(letter)}`, content, submitLabel: "Rerun", isDanger: true, submit });
 }
 
@@ -94,14 +96,16 @@ async function makeStartChoice(name, letter, ofStart) {
   const starts = [{ keepSteps: true }, ...steps.map((step) => ({ from: step.name }))];
   const box = element("div", { class: "rerun-preview", "aria-live": "polite" });
   const chosen = () => starts[choice.selectedIndex];
-  let isShown = false;
+  // Null until the preview of the chosen start is shown.
+  let confirmation = null;
   const showChosen = async () => {
     const start = chosen();
-    isShown = false;
+    confirmation = null;
     const [{ value: preview, reason }] = await Promise.allSettled([previewRerun(name, letter.ref, start)]);
     if (start !== chosen()) return;
-    isShown = preview !== undefined;
-    box.replaceChildren(...(isShown ? previewNodes(preview) : [element("p", { class: "job-error" }, errorMessage(reason))]));
+    if (preview === undefined) return box.replaceChildren(element("p", { class: "job-error" }, errorMessage(reason)));
+    confirmation = makeConfirmation(preview);
+    box.replaceChildren(...previewNodes(preview), ...confirmation.nodes);
   };
   const options = steps.map((step) => element("option", {}, `${step.kind} ${step.name}`));
   const onchange = () => holdDialogFor(box, showChosen());
@@ -110,10 +114,24 @@ async function makeStartChoice(name, letter, ofStart) {
   else choice.selectedIndex = -1;
   const read = () => {
     if (chosen() === undefined) throw new Error("Choose the step from which the job runs again.");
-    if (!isShown) throw new Error("The steps that would run again are not listed yet. Wait for them, or choose another step.");
-    return chosen();
+    if (confirmation === null) throw new Error("The steps that would run again are not listed yet. Wait for them, or choose another step.");
+    return { ...chosen(), ...confirmation.read() };
   };
   return { nodes: [finalFailureNote(ofStart), field("Run again from", choice), box], read };
+}
+
+/** Returns `{ nodes, read() }` for a rerun that may need `force`. `read` returns that member of the request, and throws unless it is confirmed. */
+function makeConfirmation({ needsForce = false }) {
+  if (!needsForce) return { nodes: [], read: () => ({}) };
+  const checkbox = element("input", { type: "checkbox" });
+  const read = () => {
+    if (!checkbox.checked) throw new Error("Run the job again from the earliest step that it has undone, or confirm that there is none.");
+    return { force: true };
+  };
+  return {
+    nodes: [element("p", { class: "warning" }, FORCE_TEXT), checkboxRow(checkbox, "The job has undone none of the kept steps")],
+    read,
+  };
 }
 
 function finalFailureNote({ finalFailures: [failure] = [] }) {
@@ -121,8 +139,9 @@ function finalFailureNote({ finalFailures: [failure] = [] }) {
   return element("p", { class: "warning" }, `The failure of the ${failure.kind} "${failure.name}" is final. ${UNDONE_TEXT}`);
 }
 
-function previewNodes({ kept, repeated, finalFailures }) {
-  const keptList = finalFailures !== undefined && kept.length > 0 ? [stepList("Steps that are kept", kept)] : [];
+function previewNodes({ kept, repeated, finalFailures, needsForce = false }) {
+  const mayHaveUndoneSteps = finalFailures !== undefined || needsForce;
+  const keptList = mayHaveUndoneSteps && kept.length > 0 ? [stepList("Steps that are kept", kept)] : [];
   if (repeated.length === 0)
     return [element("p", {}, "The new job keeps all the stored steps."), ...keptList, element("p", { class: "warning" }, UNSTORED_TEXT)];
   return [

@@ -15,14 +15,16 @@ const REPLACED = "This job died, and a rerun has replaced it.";
 const FORGOTTEN = "The queue no longer holds this job, and does not remember how it ended.";
 const PAST_DEATH = "This page shows the record of a death.";
 const PAUSED = "The queue is paused, so no worker gets this job.";
+const DEAD_PARENT = "Some children in this queue wait for a dead parent, and this job may be one of them.";
 
 /** Returns an empty text if there is nothing to explain. */
 export function noticeOf(job, queue, nowMs) {
   return [queue.stalled && `The queue is stalled: ${queue.stalled}.`, explainState(job, queue, nowMs)].filter(Boolean).join(" ");
 }
 
-function explainReady({ key = null, key_b64: encodedKey }, queue, nowMs) {
+function explainReady({ key = null, key_b64: encodedKey, parent }, queue, nowMs) {
   if (queue.paused) return PAUSED;
+  if (parent !== undefined && queue.childrenOfDeadParents > 0) return DEAD_PARENT;
   return key === null && encodedKey === undefined ? "" : explainKeyWait(key, queue, nowMs);
 }
 

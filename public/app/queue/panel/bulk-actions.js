@@ -6,7 +6,7 @@ import { checkboxRow, element, setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
 import { errorMessage } from "../../requests.js";
 import { cancelJobs, changeJob, findAbandoned, listAllJobs, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
-import { describeSkippedChildren } from "../dialogs/redrive-report.js";
+import { describeSkippedLetters } from "../dialogs/redrive-report.js";
 import { PROTECTED_TEXT, purgeAndNameReaders } from "../dialogs/removal.js";
 import { keptCopiesNote, WORKFLOW_TEXT } from "../dialogs/what-stays.js";
 import { countLines } from "../errors/groups.js";
@@ -57,7 +57,7 @@ const REDRIVE = {
   verb: "Redrive",
   request: REQUESTS.redriveJob,
   done: "Redrove",
-  text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first. A child stays dead if its parent may have gone on without it.",
+  text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first. A job stays dead if a newer one has taken its id, or if its parent may have gone on without it.",
   apply: changing("retry"),
   applyToBatch: retryJobs,
   makeRunForAll: makeRedriveOfAll,
@@ -218,7 +218,7 @@ function confirmEach(request, candidates) {
     return makeRun({ ...request, action: variant }, chosen, {
       dialog,
       progress,
-      left: skipped.size > 0 ? describeSkippedChildren(skipped.size) : left,
+      left: skipped.size > 0 ? describeSkippedLetters(skipped.size) : left,
     });
   };
   let run = null;

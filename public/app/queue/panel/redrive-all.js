@@ -3,7 +3,7 @@ import { showToast } from "../../dialogs.js";
 import { setText } from "../../dom.js";
 import { formatNumberOf } from "../../format.js";
 import { redriveFamily, redriveQueue } from "../api.js";
-import { describeSkippedChildren, showSkippedCalls } from "../dialogs/redrive-report.js";
+import { describeSkippedLetters, showSkippedCalls } from "../dialogs/redrive-report.js";
 
 /** Returns the function that runs it. After a timeout or a failure, a further call goes on with the same redrive. */
 export function makeRedriveOfAll(name, status) {
@@ -16,7 +16,7 @@ export function makeRedriveOfAll(name, status) {
     const { redriven, skipped } = await redriveQueue(name, id);
     const others = descendants.redriven > 0 ? `, with ${describeDescendants()}` : "";
     const done = `Redrove ${formatNumberOf(redriven, "dead letter")}${others}`;
-    const summary = skipped === 0 ? done : `${done}, and left ${describeSkippedChildren(skipped)}`;
+    const summary = skipped === 0 ? done : `${done}, and left ${describeSkippedLetters(skipped)}`;
     if (descendants.skipped.length === 0) showToast(summary);
     else showSkippedCalls(`${summary}.`, descendants.skipped);
   };

@@ -19,8 +19,10 @@ import { parseReceipt } from "../../../services/queues/definitions/receipt.ts";
 import {
   copyIdHeader,
   fromDeadLetter,
+  isSqsMessage,
   movedHeadersOf,
   parentOf,
+  sentIdBytesOf,
   originOf as sentOriginOf,
 } from "../../../services/queues/definitions/record-headers.ts";
 import { formatRef, refPrefixOf, STEPS_VERSION } from "../../../wire/jobs.ts";
@@ -152,7 +154,7 @@ function handleOf({ name }: Queue, { id }: Task): string {
 function describeSkipped({ skipped = 0 }: Task): string | undefined {
   return skipped === 0
     ? undefined
-    : `Skipped child jobs, whose parents may have gone on without them: ${skipped}. Run one with pico queue retry.`;
+    : `Skipped jobs, whose ids newer jobs have taken, or whose parents may have gone on without them: ${skipped}. Run one with pico queue retry.`;
 }
 
 function isActive({ status }: Task): boolean {
@@ -253,15 +255,16 @@ function isBeingErased(view: View, { settings }: Queue, { record, segmentId }: L
   return isErasedLetter(view, record) || (stream !== undefined && isErasedRecord(view, stream.streamId, record));
 }
 
-/** Only a move back into the queue in which a child has died runs it again. The token need not be allowed to view that queue. */
+/** Only a move back into the queue in which a job has died runs it again. The token need not be allowed to view that queue. */
 async function findAbandoned({ context }: Call, destination: string, messages: readonly LeasedJob[]): Promise<LeasedJob[]> {
-  const children = messages.filter(
-    ({ record }) => parentOf(record) !== null && headerText(record, DEAD_LETTER_HEADERS.queue) === destination,
-  );
-  if (children.length === 0) return [];
+  const candidates = messages.filter(({ record }) => {
+    const mayBeAbandoned = parentOf(record) !== null || (sentIdBytesOf(record) !== null && !isSqsMessage(record));
+    return mayBeAbandoned && headerText(record, DEAD_LETTER_HEADERS.queue) === destination;
+  });
+  if (candidates.length === 0) return [];
   const refOf = ({ record }: LeasedJob): string => formatRef(refPrefixOf(destination), sentOriginOf(fromDeadLetter(record)));
-  const abandoned = await rideOutOutage(context, () => context.queues.jobs(destination).findAbandoned(children.map(refOf)));
-  return children.filter((child) => abandoned.includes(refOf(child)));
+  const abandoned = await rideOutOutage(context, () => context.queues.jobs(destination).findAbandoned(candidates.map(refOf)));
+  return candidates.filter((message) => abandoned.includes(refOf(message)));
 }
 
 function originOf(call: Call, { record }: LeasedJob): string {

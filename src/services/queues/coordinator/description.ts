@@ -11,6 +11,7 @@ import type { QueueDescription, QueueInfo, QueueMemory } from "../definitions/qu
 import { listPauses } from "../keys/pauses.ts";
 import type { QueueState } from "../state/state.ts";
 import type { Trimming } from "../trimming/wiring.ts";
+import type { Workflows } from "../workflows/wiring.ts";
 import { findBusiestKey, findRetainedJobs } from "./diagnosis.ts";
 import type { TaskList } from "./task-list.ts";
 
@@ -20,7 +21,7 @@ const KEY_OPENS_SOON_MS = 60_000;
 /** The part of a description that `countJobs` works out. */
 type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId" | "lastReceiveAtMs" | "coordinatedSinceMs">;
 
-type Features = { readonly core: Core; readonly deadLetters: DeadLetters; readonly trimming: Trimming };
+type Features = { readonly core: Core; readonly deadLetters: DeadLetters; readonly trimming: Trimming; readonly workflows: Workflows };
 
 export function infoOf(context: Core["context"]): QueueInfo {
   const { config } = context.state;
@@ -38,11 +39,11 @@ export function infoOf(context: Core["context"]): QueueInfo {
 }
 
 export async function describeQueue(queue: Features, tasks: TaskList, metadata: Metadata): Promise<QueueDescription> {
-  const { core, deadLetters, trimming } = queue;
+  const { core, trimming } = queue;
   await refreshView(metadata);
   // Ingest some of the backlog first. That drops duplicates and finds delayed jobs, which would otherwise all count as ready.
   await Promise.all([core.intake.lookAhead("show"), core.fairReading.catchUp()]);
-  const counts = await countJobs(core, deadLetters);
+  const counts = await countJobs(queue);
   const slowestReader = await trimming.slowestReader.findSlowestReader(trimming.trimmer.activeLags);
   const stalled = tasks.stall ?? core.intake.failure;
   const nodeId = metadata.registration?.nodeId ?? 0;
@@ -55,7 +56,7 @@ export function memoryOf({ core: { context, follower } }: Pick<Features, "core">
 }
 
 /** Counts the jobs in each state. The records that the queue has not ingested count as ready. */
-async function countJobs(core: Core, deadLetters: DeadLetters): Promise<Counts> {
+async function countJobs({ core, deadLetters, workflows }: Features): Promise<Counts> {
   const { context, intake } = core;
   const { state, ledger, cluster, view, nowMs } = context;
   await deadLetters.appender.catchUp();
@@ -92,7 +93,9 @@ async function countJobs(core: Core, deadLetters: DeadLetters): Promise<Counts> 
   // `ingested.ready` also counts the entries that wait in the four states below, and the deferred jobs, so those are subtracted.
   const outOfView = ingested.ready + unread - (ready + blocked + withheld + reserved + state.deferred.size);
   const blockedDeferred = countBlockedDeferred(state);
-  const runnable = ready + withheld + reserved + state.deferred.size - blockedDeferred + estimateRunnableOutOfView(core, outOfView);
+  const { childrenOfDeadParents } = workflows.gate;
+  const runnableInView = ready + withheld + reserved + state.deferred.size - blockedDeferred - childrenOfDeadParents;
+  const runnable = runnableInView + estimateRunnableOutOfView(core, outOfView);
   const paused = listPauses(state, nowMs(), QUEUE_LISTED_KEYS_MAX);
   const deduplication = {
     deduplicationKeptMs: state.ids.keptMs(state.config.settings.deduplicationMs, intake.ingestedUntilMs),
@@ -116,6 +119,7 @@ async function countJobs(core: Core, deadLetters: DeadLetters): Promise<Counts> 
     lost: state.totals.lost,
     held: retainedJobs,
     busiestKey,
+    ...(childrenOfDeadParents > 0 && { childrenOfDeadParents }),
     ...(paused.count > 0 && { pausedKeyCount: paused.count, pausedKeys: paused.keys }),
   };
 }

@@ -8,7 +8,7 @@ import { type Static, Type as t } from "@sinclair/typebox";
 import { CALL_CHILDREN_MAX } from "../../../wire/jobs.ts";
 import type { JobService } from "../definitions/queue-service.ts";
 import { type FailedChild, listingOf, positionOf } from "../workflows/children/failed-calls.ts";
-import { parseCall } from "../workflows/steps/call-format.ts";
+import { parseCall, wholeCallOf } from "../workflows/steps/call-format.ts";
 import { fromStepRecord } from "../workflows/steps/step-format.ts";
 
 /** The smallest page, which has one record. */
@@ -59,7 +59,7 @@ export async function readSelected(
     for (const [index, ref] of refs.entries()) {
       const position = positionOf(offset, index);
       const isSelected = ((bytes[index >> 3] ?? 0) & (1 << (index & 7))) !== 0;
-      if (isSelected && position >= from) children.push({ queue, ref, position });
+      if (isSelected && position >= from) children.push({ queue, ref, call: wholeCallOf(step.name), position });
     }
   }
   return children;

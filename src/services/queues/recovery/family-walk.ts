@@ -1,6 +1,6 @@
 /**
  * Visits the descendants of dead jobs, children before their parents, and leaves out those that their parent has gone on without
- * (`failed-calls.ts`). It changes nothing.
+ * (`failed-calls.ts`), or whose ids newer jobs have taken (`jobs/id-takeovers.ts`). It changes nothing.
  *
  * It holds only the path to the current job, so a family can have any size. Its position is that path, from which another request can go on.
  */
@@ -8,8 +8,9 @@ import { type Static, Type as t } from "@sinclair/typebox";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
-import type { Job, QueueService } from "../definitions/queue-service.ts";
+import type { DeadJobId, Job, QueueService } from "../definitions/queue-service.ts";
 import { originOf } from "../definitions/record-headers.ts";
+import { deadJobIdOf } from "../jobs/id-takeovers.ts";
 import { ignoreMissingJob } from "../jobs/jobs.ts";
 import { retryTagOf } from "../jobs/retry-tag.ts";
 import type { FailedChild } from "../workflows/children/failed-calls.ts";
@@ -43,7 +44,7 @@ export interface SkippedCall extends JobName {
 
 export interface Member extends JobName {
   /** Null unless the job is dead. A job that is alive is a member because it may have dead children. */
-  readonly death: { readonly retryTag: string; readonly atMs: number } | null;
+  readonly death: { readonly retryTag: string; readonly atMs: number; readonly id: DeadJobId | null } | null;
   /** Null unless the job has a key. */
   readonly keyHash: number | null;
   /** Where it was sent. */
@@ -81,7 +82,7 @@ class Lookups<Name extends JobName> {
 
   constructor(
     private readonly names: readonly Name[],
-    private readonly lookUp: (name: Name) => Promise<Member | null>,
+    private readonly lookUp: (names: readonly Name[]) => Promise<(Member | null)[]>,
   ) {}
 
   get remaining(): readonly Name[] {
@@ -94,7 +95,7 @@ class Lookups<Name extends JobName> {
     if (name === undefined) return null;
     if (this.#found.length === 0) {
       const next = this.names.slice(this.#takenCount, this.#takenCount + CONCURRENT_LOOKUPS_MAX);
-      this.#found.push(...(await mapConcurrently(next, CONCURRENT_LOOKUPS_MAX, this.lookUp)));
+      this.#found.push(...(await this.lookUp(next)));
     }
     this.#takenCount += 1;
     return { name, member: this.#found.shift() ?? null };
@@ -108,6 +109,8 @@ export class FamilyWalk {
   readonly #seen = new Map<string, Member>();
   /** Most children are in a queue without workflows, which saves a request for each. */
   readonly #hasStepsByQueue = new Map<string, boolean>();
+  /** The dead children whose ids newer jobs have taken. */
+  readonly #takenOver = new Set<Member>();
   #roots: Lookups<JobName>;
   #letters: WalkPosition["letters"];
 
@@ -173,7 +176,22 @@ export class FamilyWalk {
 
   #rootsOf(refs: readonly string[]): Lookups<JobName> {
     const names = refs.map((ref) => ({ queue: this.queue, ref }));
-    return new Lookups(names, (name) => lookUpMember(this.queues, name, "replacedBy").catch(ignoreMissingJob));
+    return new Lookups(names, (next) => this.#lookUp(next, "replacedBy"));
+  }
+
+  /** A job's queue may have been deleted, and the job then counts as ended. */
+  #lookUp(names: readonly JobName[], link: "replacedBy" | "duplicateOf"): Promise<(Member | null)[]> {
+    return mapConcurrently(names, CONCURRENT_LOOKUPS_MAX, (name) => lookUpMember(this.queues, name, link).catch(ignoreMissingJob));
+  }
+
+  async #lookUpChildren(names: readonly JobName[]): Promise<(Member | null)[]> {
+    const members = await this.#lookUp(names, "duplicateOf");
+    const withIds = members.flatMap((member) => (member?.death?.id == null ? [] : [{ member, id: member.death.id }]));
+    for (const [queue, ofQueue] of Map.groupBy(withIds, ({ member }) => member.queue)) {
+      const verdicts = await this.queues.jobs(queue).checkTakenOver(ofQueue.map(({ id }) => id));
+      for (const [at, { member }] of ofQueue.entries()) if (verdicts[at]) this.#takenOver.add(member);
+    }
+    return members;
   }
 
   async #visitNextChild(parent: Visit): Promise<void> {
@@ -188,11 +206,21 @@ export class FamilyWalk {
     if (member === null) return;
     // It is a root itself.
     if (this.isOfAllLetters && member.death !== null && this.#staysInRootQueue(member)) return;
+    if (this.#takenOver.has(member)) return this.#countSkipped(parent.member, name);
     const known = this.#seen.get(idOf(member));
     // A job can be its own descendant, by calling a child with its own id. It must not wait for itself.
     if (known !== undefined && this.#path.some((visit) => visit.member === known)) return;
     parent.member.children.push(known ?? member);
     if (known === undefined) await this.#descendInto(member);
+  }
+
+  #countSkipped({ queue, ref }: Member, child: FailedChild): void {
+    // The queue's own redrive counts the letters that it skips.
+    if (this.isOfAllLetters && child.queue === this.queue) return;
+    const { skipped } = this.#batch;
+    const earlier = skipped.find((each) => each.ref === ref && each.call === child.call);
+    if (earlier === undefined) skipped.push({ queue, ref, call: child.call, dead: 1 });
+    else skipped[skipped.indexOf(earlier)] = { ...earlier, dead: earlier.dead + 1 };
   }
 
   async #descendInto(member: Member): Promise<void> {
@@ -211,8 +239,7 @@ export class FamilyWalk {
   #enter(member: Member, { children, selection }: AwaitedChildren, reached: number): void {
     this.#seen.set(idOf(member), member);
     const remaining = children.filter(({ position }) => position > reached);
-    // A child's queue may have been deleted.
-    const lookups = new Lookups(remaining, (name) => lookUpMember(this.queues, name, "duplicateOf").catch(ignoreMissingJob));
+    const lookups = new Lookups(remaining, (next) => this.#lookUpChildren(next));
     this.#path.push({ member, children: lookups, selection, isInRootQueue: this.#staysInRootQueue(member), reached });
   }
 
@@ -255,7 +282,7 @@ function deathOf(job: Job): Member["death"] {
   if (job.state !== "dead") return null;
   const retryTag = retryTagOf(job);
   if (retryTag === null || job.deadAtMs === undefined) throw unavailable("the dead letter of the job or of a descendant is being stored");
-  return { retryTag, atMs: job.deadAtMs };
+  return { retryTag, atMs: job.deadAtMs, id: deadJobIdOf(job) };
 }
 
 function awaitedChildrenOf(parent: Member, { calls, recordCount }: CallsRead): AwaitedChildren {

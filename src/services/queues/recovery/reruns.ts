@@ -14,6 +14,7 @@
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
+import { requireFeature } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { formatRef, isSameOrigin, type JobOrigin, refPrefixOf } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
@@ -26,7 +27,7 @@ import { reconsiderId } from "../core/intake/unfinished-id.ts";
 import { isListed } from "../dead-letters/reader.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
 import { isErasedLetter, isErasedRecord } from "../definitions/erased-letters.ts";
-import type { PreviewOptions, RerunPreview, RerunRequest } from "../definitions/queue-service.ts";
+import type { PreviewOptions, RerunPreview, RerunRequest, RerunStep } from "../definitions/queue-service.ts";
 import { firstOriginOf, originOf, parentOf } from "../definitions/record-headers.ts";
 import { newRerunMark } from "../definitions/rerun-mark.ts";
 import { throwIfLost } from "../jobs/job-survival.ts";
@@ -34,9 +35,11 @@ import type { Found, Jobs } from "../jobs/jobs.ts";
 import type { JobStreamsContext } from "../results/storage/job-streams.ts";
 import { SETTLED_RERUNS_MAX } from "../state/deduplication/rerun-links.ts";
 import type { RerunRow } from "../state/format/record.ts";
+import type { Parents } from "../workflows/children/parents.ts";
 import type { StepStreams } from "../workflows/steps/step-streams.ts";
 import { cannotRerun } from "./cannot-rerun.ts";
-import { findFinalFailures } from "./final-failures.ts";
+import { findFailures } from "./final-failures.ts";
+import { type ForgottenCompensation, findForgottenCompensation, refusalOf } from "./forgotten-compensation.ts";
 import { chooseKeptSteps, type KeptSteps, requireNoStoredSteps } from "./kept-steps.ts";
 import { toReplacement } from "./replacement-record.ts";
 import { StepCopier } from "./step-copier.ts";
@@ -47,6 +50,13 @@ export interface RerunsDeps {
   readonly jobs: Jobs;
   readonly deadLetters: DeadLetters;
   readonly streams: StepStreams;
+  readonly parents: Pick<Parents, "trackKeptCalls">;
+}
+
+interface Plan extends KeptSteps {
+  readonly finalFailures: RerunStep[];
+  /** Unless this is null, the rerun must be forced. */
+  readonly compensation: ForgottenCompensation | null;
 }
 
 interface DeadJob extends Found {
@@ -86,9 +96,8 @@ export class Reruns {
     const stream = streams.nameOf((await this.#findDead(origin)).first);
     return streams.withLock(stream, async () => {
       const dead = await this.#findDead(origin);
-      const { preview } = await this.#chooseSteps(dead, from, options);
-      const finalFailures = await findFinalFailures(streams, stream, dead.job);
-      return { ...preview, ...(finalFailures.length > 0 && { finalFailures }) };
+      const { preview, finalFailures, compensation } = await this.#plan(dead, from, options);
+      return { ...preview, ...(finalFailures.length > 0 && { finalFailures }), ...(compensation !== null && { needsForce: true }) };
     });
   }
 
@@ -116,7 +125,8 @@ export class Reruns {
     await streams.withLock(stream, async () => {
       // The job may have changed during the wait for the lock.
       const dead = await this.#findDead(origin);
-      const { offsets } = await this.#chooseSteps(dead, request.from, { ...request, hasEdit: request.edit !== null });
+      const { offsets, hasOpenCall, compensation } = await this.#plan(dead, request.from, { ...request, hasEdit: request.edit !== null });
+      if (compensation !== null && request.isForced !== true) throw refusalOf(compensation);
       const serial = Math.floor(random.fraction() * Number.MAX_SAFE_INTEGER);
       const mark = newRerunMark({ source: state.config.settings.source, queue, queueId, atMs: nowMs() }, serial);
       const { id } = mark;
@@ -129,6 +139,7 @@ export class Reruns {
         replacement = await this.#append(appended);
         await new StepCopier(this.context, streams).copy(stream, offsets, replacement);
         await this.#commit(dead, { id, replacement, appended, request, keptCount: offsets.length }, effects);
+        if (hasOpenCall) this.deps.parents.trackKeptCalls(replacement);
       } catch (error) {
         if (replacement !== null && state.reruns.findByReplacement(replacement) === undefined) state.stepCleanups.add(replacement, nowMs());
         // Whatever has become of an append, the job is still dead, and the request can be repeated.
@@ -184,12 +195,17 @@ export class Reruns {
     return cannotRerun(`the job has already been rerun, and goes on as ${latest}; rerun that job if it dies`);
   }
 
-  async #chooseSteps({ first, job }: DeadJob, from: string | null, { hasEdit, keepsSteps }: PreviewOptions): Promise<KeptSteps> {
+  async #plan({ first, job }: DeadJob, from: string | null, { hasEdit, keepsSteps }: PreviewOptions): Promise<Plan> {
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
     const outlines = await new StepCopier(this.context, streams).readOutlines(stream);
     if (hasEdit && from === null && !keepsSteps) requireNoStoredSteps(outlines);
-    return chooseKeptSteps({ outlines, summary: await streams.summaryOf(stream), failedStep: job.failedStep }, from, keepsSteps);
+    const steps = { outlines, summary: await streams.summaryOf(stream), failedStep: job.failedStep };
+    const kept = chooseKeptSteps(steps, from, keepsSteps);
+    // A node of release 0.11.0 could cancel those children with the old job.
+    if (kept.hasOpenCall) requireFeature(this.context.view, "openKeptCalls");
+    const { final, abandonedCalls } = await findFailures(streams, stream, job);
+    return { ...kept, finalFailures: final, compensation: findForgottenCompensation(steps, abandonedCalls, from, kept) };
   }
 
   async #append(record: NewRecord): Promise<JobOrigin> {

@@ -3,6 +3,7 @@
  * no two unfinished jobs have one id. The exception is a dead job that is redriven after another has taken its id over. A queue that
  * is created again on its old source reads both a moved job's first record and its copy. Those are one job, and share its id.
  */
+import { SQS_ID_HEADER } from "../../../../src/wire/jobs.ts";
 import { expectEqual, fail } from "./difference.ts";
 
 /** How much longer the id of a job with `pico-created-at` is remembered. */
@@ -96,6 +97,14 @@ export class IdModel {
   noteLongerWindow() {
     for (const [id, { endedAtMs }] of this.#taken) if (this.#nowMs >= endedAtMs + this.#windowMs) this.#taken.delete(id);
     for (const [id, { origin }] of this.#copies) if (this.#nowMs >= origin.timestamp + this.#windowMs) this.#copies.delete(id);
+  }
+
+  /** Whether a newer job has taken the id of this dead one. */
+  isTakenOver(job) {
+    if (job.id === null || this.#windowMs === 0 || SQS_ID_HEADER in job.origin.headers) return false;
+    const id = sentIdOf(job);
+    const hasTakenIt = (other) => other.id === id && other.end !== "duplicate" && other.origin.timestamp > job.origin.timestamp;
+    return id !== null && this.queue.jobs.some(hasTakenIt);
   }
 
   /** Returns the jobs to which the id may lead. Null stands for no job. */

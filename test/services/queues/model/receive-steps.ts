@@ -1,5 +1,6 @@
 /** The steps that receive jobs: at a queue's own route, through SQS, and at the route that several queues share. */
 import { succeeded } from "./api.ts";
+import { waitsForDeadParent } from "./calls/dead-parents.ts";
 import { expectEqual, fail } from "./difference.ts";
 import { LEASE_GRACE_MS } from "./set-ups.ts";
 
@@ -11,8 +12,14 @@ const LATE_CALL_MS = 30_000;
 /** By session, the ended parents for which that time has passed. */
 const awaitedParents = new WeakMap();
 
+/** The sessions in which a receive may have found a child that waits for a dead parent. */
+const sessionsWithWaitingChildren = new WeakSet();
+
+/** Lets the node learn what has become of the parents of the children that wait. */
 export async function waitForLateCalls(session) {
   const queues = [...session.world.queues.values()];
+  if (sessionsWithWaitingChildren.delete(session)) await session.node.jump(MOMENT_MS);
+  if (queues.some((queue) => queue.unfinished.some((job) => waitsForDeadParent(queue, job)))) sessionsWithWaitingChildren.add(session);
   const running = new Set(queues.flatMap(({ unfinished }) => unfinished.map(({ ref }) => ref)));
   const dead = new Set(queues.flatMap((queue) => queue.inState("dead").map(({ ref }) => ref)));
   const awaited = awaitedParents.get(session) ?? new Set();

@@ -1,5 +1,6 @@
 /** Runs one sequence of steps on a new node and a new model. */
 import { QueueApi } from "./api.ts";
+import { waitsForDeadParent } from "./calls/dead-parents.ts";
 import { followCalls } from "./calls/steps.ts";
 import { checkEverything } from "./checks.ts";
 import { expectEqual } from "./difference.ts";
@@ -117,7 +118,11 @@ export class Session {
       while (queue.unfinished.length > 0) {
         await this.run({ do: "receive", queue: queue.name, max: 100 });
         const leased = queue.inState("leased");
-        if (leased.length === 0) expectEqual("a job that waits is delivered", queue.name, queue.unfinished.length, 0);
+        // These would stay, and block their keys.
+        const ofDeadParents = queue.inState("ready").filter((job) => waitsForDeadParent(queue, job));
+        if (leased.length + ofDeadParents.length === 0)
+          expectEqual("a job that waits is delivered", queue.name, queue.unfinished.length, 0);
+        for (const job of ofDeadParents) await this.run({ do: "cancel", queue: queue.name, job: job.name });
         for (const job of leased) await this.run({ do: "ack", queue: queue.name, job: job.name });
       }
       await this.run({ do: "receive", queue: queue.name });

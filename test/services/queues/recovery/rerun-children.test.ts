@@ -12,14 +12,8 @@ test("a kept call keeps the ends that came later, and the running children of a 
   await family.store(parent, step("from"));
   const later = await family.sendChild(parent);
   await family.store(parent, family.callOf([later], "later"));
-  await kill(parents, parent);
-  for (const [method, query, body] of [
-    ["POST", "", { from: "from" }],
-    ["GET", "?from=from"],
-  ] as const) {
-    expect(await parents.errorOf(method, `/messages/${parent.ref}/rerun${query}`, body)).toStartWith('409 the earlier call "work"');
-  }
   await family.finishChild(1);
+  await kill(parents, parent);
   await family.untilOpen(parent, 1);
   expect(await recordsOf(parents, await rerun(parents, parent.ref, { from: "from" }))).toEqual(["call work", "ended work"]);
   await eventually(async () => (await children.job(later)).outcome === "cancelled");

@@ -86,6 +86,8 @@ class QueueStatus:
     paused_key_count: int = dataclasses.field(default=0, compare=False)
     #: Up to 100 of the paused keys. It is empty if the token may not view jobs.
     paused_keys: tuple[PausedKey, ...] = dataclasses.field(default=(), compare=False)
+    #: Those of the ready jobs that wait because their parent or an earlier ancestor is dead.
+    children_of_dead_parents: int = dataclasses.field(default=0, compare=False)
 
 
 def read_status(response: Response) -> QueueStatus:
@@ -111,6 +113,7 @@ def read_status(response: Response) -> QueueStatus:
         runnable=status["runnable"],
         paused_key_count=status.get("pausedKeyCount", 0),
         paused_keys=tuple(read_paused_key(item) for item in status.get("pausedKeys", [])),
+        children_of_dead_parents=status.get("childrenOfDeadParents", 0),
     )
 
 

@@ -3,6 +3,9 @@
  * on without them (`../children/failed-calls.ts`). Say a payment has died, and its parent has released the stock. A redrive would charge the
  * card, and the order would stay unpaid.
  *
+ * A dead job whose id a newer job has taken counts as abandoned too, even if it is no child (`jobs/id-takeovers.ts`). So do its descendants,
+ * whose work the newer job repeats.
+ *
  * The children's queue asks the parents' queue, which reads the parents' steps, and asks in turn about their own parents.
  */
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
@@ -12,6 +15,7 @@ import type { QueueContext } from "../../core/context.ts";
 import type { DeadLetterReader } from "../../dead-letters/reader.ts";
 import type { Job } from "../../definitions/queue-service.ts";
 import { callerOf, firstOriginOf, originOf } from "../../definitions/record-headers.ts";
+import { deadJobIdOf, type IdTakeovers } from "../../jobs/id-takeovers.ts";
 import { ignoreMissingJob, type Jobs } from "../../jobs/jobs.ts";
 import { FailedCalls } from "../children/failed-calls.ts";
 import type { ParentQueues } from "../children/parent-queues.ts";
@@ -22,12 +26,13 @@ import { ANCESTORS_MAX } from "./fate-requests.ts";
 /** Each lookup holds a job's record, or a page of its steps. */
 const CONCURRENT_LOOKUPS_MAX = 16;
 
-type SentJob = Pick<Job, "record" | "segmentId">;
+type SentJob = Pick<Job, "record" | "segmentId" | "deadAtMs">;
 
 interface AbandonedChildrenDeps extends RequestDeps {
   readonly parentQueues: ParentQueues;
   readonly jobs: Jobs;
   readonly letters: DeadLetterReader;
+  readonly idTakeovers: IdTakeovers;
   readonly streams: StepStreams;
 }
 
@@ -78,7 +83,9 @@ export class AbandonedChildren {
         for (const [index, { at }] of ofPrefix.entries()) if (done?.result[index] === false) verdicts[at] = false;
       }
     }
-    return verdicts;
+    const ids = jobs.map((job, at) => (verdicts[at] || job.deadAtMs === undefined ? null : deadJobIdOf(job)));
+    const areTakenOver = await this.deps.idTakeovers.check(ids);
+    return verdicts.map((isAbandoned, at) => isAbandoned || areTakenOver[at] === true);
   }
 
   /** Like `check`, for jobs that a client has named. One that has ended is not abandoned. */
@@ -168,6 +175,6 @@ export class AbandonedChildren {
 }
 
 /** Thousands of jobs are held at once, and only their headers matter. */
-function withoutBody({ record, segmentId }: SentJob): SentJob {
-  return { record: { ...record, body: null }, segmentId };
+function withoutBody({ record, segmentId, deadAtMs }: SentJob): SentJob {
+  return { record: { ...record, body: null }, segmentId, ...(deadAtMs !== undefined && { deadAtMs }) };
 }

@@ -1,33 +1,36 @@
 /**
- * Keeps a child job from starting if its parent has ended. The parent's queue cancels such children in the background (its "cleanup"),
- * and a child must not slip through before that reaches it.
+ * Keeps a child job from starting if its parent is dead or has ended. A dead parent may have undone its work, as with a refund. The queue of
+ * an ended parent cancels its children in the background (its "cleanup"), and a child must not slip through before that reaches it.
  *
  * Before a receive leases jobs that have a `pico-parent` header, this gate asks the parents' queues what has become of those parents
  * (their `Fate`, see `../children/fate.ts`). `ChildCanceller.judge` then decides whether each child starts, waits or is cancelled.
  *
- * The verdict is `start` unless the parent has ended. Its fate is then one of two:
+ * The verdict is `start` unless the parent has one of three fates:
+ * - `dead`: the child waits until the parent is redriven, rerun or removed.
  * - `ending`: the cleanup is still to come, and the child waits for it.
  * - `removed`: the cleanup is over and has missed the child, because the parent's steps did not list it. This gate cancels the child if it
  *   is certainly that parent's. Otherwise the child waits for at most 30 seconds, in case the parent's worker still lists it.
  *
- * A child that must wait is withheld from workers, and keeps its place in its key's order. The gate asks about its parent twice a
- * second, until the parent's fate changes. Nothing here is stored: after a restart or a load, the next receive finds the child again.
+ * A child that must wait is withheld from workers, and keeps its place in its key's order. The gate asks about the parents in rounds, twice
+ * a second, until their fates change. Nothing here is stored: after a restart or a load, the next receive finds the child again.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
 import { sleep } from "../../../../lib/clock.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
-import type { QueueContext } from "../../core/context.ts";
+import { type QueueContext, sentJobOfEntry } from "../../core/context.ts";
 import type { Intake } from "../../core/intake/intake.ts";
 import { type Found as FoundRecord, isStored } from "../../core/records.ts";
-import { callerOf, originOf, parentOf } from "../../definitions/record-headers.ts";
+import { callerOf, firstOriginOf, originOf, parentOf } from "../../definitions/record-headers.ts";
 import { jobAt } from "../../jobs/job-list.ts";
 import type { Entry } from "../../state/entries/entry.ts";
 import type { ChildCanceller, Verdict } from "../children/child-canceller.ts";
 import { CHILD_WAIT_MS_MAX, type Fate, UNKNOWN } from "../children/fate.ts";
 import { type FateRequests, PARENT_GENERATION } from "./fate-requests.ts";
 import type { KnownParents } from "./known-parents.ts";
+import { WaitingChildren } from "./waiting-children.ts";
 
 const ASK_AGAIN_MS = 500;
+const AFTER_REDRIVE_MS = 10;
 
 interface ChildGateDeps {
   readonly intake: Intake;
@@ -43,22 +46,24 @@ interface Child {
 }
 
 export class ChildGate {
-  /** The children that wait, with the references of their parents. */
-  readonly #waiting = new Map<Entry, string>();
-  /** The last known fate of each parent that has waiting children, by its reference. */
-  #fates = new Map<string, Fate>();
-  /** Whether the state has been told to withhold the entries in `#waiting`. That is done once, when the first child has to wait. */
-  #hasRegisteredFilter = false;
+  readonly #waiting: WaitingChildren;
   #isWatching = false;
   /** The monotonic time at which a child was last released, or at which the waiting began. */
   #progressAtMs = 0;
-  /** Until this monotonic time no child has to wait, because the queue was deadlocked (`#isStuck`). */
+  /** Until this monotonic time no child has to wait for a cleanup, because the queue was deadlocked (`#isStuck`). */
   #bypassUntilMs = 0;
 
   constructor(
     private readonly context: QueueContext,
     private readonly deps: ChildGateDeps,
-  ) {}
+  ) {
+    this.#waiting = new WaitingChildren(context.state);
+  }
+
+  /** The number of children that wait because their parent or an earlier ancestor is dead. It has only those that a receive has met. */
+  get childrenOfDeadParents(): number {
+    return this.#waiting.countOfDeadParents;
+  }
 
   /**
    * Checks the entries that a receive has reserved but not yet leased, and resolves with those that must be put back. Returns null if none
@@ -89,7 +94,7 @@ export class ChildGate {
     const fates = new Map<string, Fate>();
     const parentsToAsk = new Set<string>();
     for (const child of children) {
-      const known = this.#fates.get(child.parent);
+      const known = this.#waiting.fateOf(child.parent);
       if (known !== undefined && this.#judge(child, known) !== "start") fates.set(child.parent, known);
       else parentsToAsk.add(child.parent);
     }
@@ -113,13 +118,17 @@ export class ChildGate {
   }
 
   #judge({ entry, record, parent }: Child, fate: Fate): Verdict {
-    // Only `ending` and `removed` have `atMs`, so any other fate lets the child start. An entry that is no longer reserved has changed
-    // while the fates were fetched, and is not this gate's to stop.
+    // A fate without `atMs` lets the child start. An entry that is no longer reserved has changed while the fates were fetched, and is not
+    // this gate's to stop.
     if (!("atMs" in fate) || entry.state !== "reserved") return "start";
     const located = { streamId: entry.streamId, offset: entry.offset, record };
     const job = jobAt(this.context, located);
     const verdict = job === null ? "start" : this.deps.canceller.judge({ ...located, job }, parent, fate);
-    return verdict === "wait" && this.context.clock.monotonicMs() < this.#bypassUntilMs ? "start" : verdict;
+    return verdict === "wait" && this.#isBypassed(fate) ? "start" : verdict;
+  }
+
+  #isBypassed(fate: Fate): boolean {
+    return fate.state !== "dead" && this.context.clock.monotonicMs() < this.#bypassUntilMs;
   }
 
   /**
@@ -130,42 +139,54 @@ export class ChildGate {
     return originOf({ record, segmentId: this.context.state.segmentIdOf(entry.streamId) });
   }
 
-  #withhold({ entry, parent }: Child, fate: Fate): void {
-    const { state, inBackground } = this.context;
-    if (!this.#hasRegisteredFilter) state.entries.withholdIf((each) => this.#waiting.has(each));
-    this.#hasRegisteredFilter = true;
-    this.#waiting.set(entry, parent);
-    this.#fates.set(parent, fate);
+  #withhold({ entry, record, parent }: Child, fate: Fate): void {
+    const { queue, inBackground } = this.context;
+    const job = sentJobOfEntry(this.context, entry, record);
+    this.#waiting.add(entry, firstOriginOf(queue, job.record) ?? originOf(job), parent, fate);
     if (!this.#isWatching) inBackground(this.#watch());
   }
 
-  /** While any child waits, this keeps asking about the parents, and releases the children whose parent's fate has changed. */
+  /** While any child waits, this keeps asking about the parents, and releases the children that must be judged again. */
   async #watch(): Promise<void> {
     const { clock, work, ended, react } = this.context;
     this.#isWatching = true;
     this.#progressAtMs = clock.monotonicMs();
-    while (this.#waiting.size > 0) {
-      await work.except(sleep(clock, ASK_AGAIN_MS, ended));
+    let pauseMs = ASK_AGAIN_MS;
+    while (!this.#waiting.isEmpty) {
+      await work.except(sleep(clock, pauseMs, ended));
       if (ended.aborted) return;
-      this.#release((entry) => entry.state === "settled");
-      const fates = await this.deps.fateRequests.ask(this.#fates.keys(), PARENT_GENERATION);
+      const parents = this.#waiting.takeRound();
+      for (const parent of parents) this.#releaseUnaffected(parent);
+      const awaited = parents.filter((parent) => this.#waiting.fateOf(parent) !== undefined);
+      const fates = await this.deps.fateRequests.ask(awaited, PARENT_GENERATION);
       if (ended.aborted) return;
       if (this.#isStuck) this.#bypassUntilMs = clock.monotonicMs() + CHILD_WAIT_MS_MAX;
-      const isBypassed = clock.monotonicMs() < this.#bypassUntilMs;
-      this.#release((_entry, parent) => isBypassed || this.#hasChanged(parent, fates.get(parent)));
+      const changed = awaited.filter((parent) => this.#hasChanged(parent, fates.get(parent) ?? UNKNOWN));
+      // Dead parents take turns, and one that has been redriven is often one of many.
+      pauseMs = changed.some((parent) => this.#waiting.fateOf(parent)?.state === "dead") ? AFTER_REDRIVE_MS : ASK_AGAIN_MS;
+      for (const parent of changed) this.#release(parent, () => true);
       react();
     }
     this.#isWatching = false;
   }
 
-  /**
-   * Whether the parent's children must be judged again, because its fate has changed or their wait has timed out. `fate` is undefined if
-   * this parent's first child began to wait while the request was in flight.
-   */
-  #hasChanged(parent: string, fate: Fate | undefined): boolean {
-    if (fate === undefined) return false;
+  /** Releases the children that have ended, and those that a duplicate has made another sender's job too. */
+  #releaseUnaffected(parent: string): void {
+    const { duplicateLinks } = this.context.state;
+    this.#release(parent, (entry, first) => entry.state === "settled" || duplicateLinks.isNeededByOthers(first, parent));
+  }
+
+  #release(parent: string, isChosen: (entry: Entry, first: JobOrigin) => boolean): void {
+    if (this.#waiting.release(parent, isChosen) > 0) this.#progressAtMs = this.context.clock.monotonicMs();
+  }
+
+  /** Whether the parent's children must be judged again, because its fate has changed or their wait has timed out. */
+  #hasChanged(parent: string, fate: Fate): boolean {
+    const known = this.#waiting.fateOf(parent) ?? UNKNOWN;
+    // Only a response shows that a parent is no longer dead.
+    if (known.state === "dead") return fate.state !== "dead" && fate.isAssumed !== true;
     if (fate.state === "removed" && this.context.nowMs() - fate.atMs >= CHILD_WAIT_MS_MAX) return true;
-    return fate.state !== this.#fates.get(parent)?.state;
+    return fate.state !== known.state || this.#isBypassed(known);
   }
 
   /**
@@ -174,7 +195,7 @@ export class ChildGate {
    * 2. Those notes are freed only when the queue reads on, but it cannot, because waiting children fill its memory (`intake.stall`).
    * 3. The children wait for the cleanup, and no other job is ready or running.
    *
-   * If no child has been released for `CHILD_WAIT_MS_MAX`, `#watch` lets them start.
+   * If no child has been released for `CHILD_WAIT_MS_MAX`, `#watch` lets those start whose parents have ended.
    */
   get #isStuck(): boolean {
     const { state, clock } = this.context;
@@ -182,22 +203,5 @@ export class ChildGate {
     const blocksCleanups = state.cursors.keys().some((streamId) => state.overrides.isFull(streamId));
     const isFullOfWaitingJobs = ready + leased === 0 && this.deps.intake.stall !== null;
     return blocksCleanups && isFullOfWaitingJobs && clock.monotonicMs() - this.#progressAtMs >= CHILD_WAIT_MS_MAX;
-  }
-
-  /**
-   * Stops withholding the chosen children, and forgets the fates of parents that have no waiting child left. Each child is checked again
-   * when a receive next reserves it.
-   */
-  #release(shouldRelease: (entry: Entry, parent: string) => boolean): void {
-    const { state, clock } = this.context;
-    const stillAwaited = new Map<string, Fate>();
-    for (const [entry, parent] of this.#waiting) {
-      if (shouldRelease(entry, parent)) {
-        this.#waiting.delete(entry);
-        state.entries.reconsider(entry);
-        this.#progressAtMs = clock.monotonicMs();
-      } else stillAwaited.set(parent, this.#fates.get(parent) ?? UNKNOWN);
-    }
-    this.#fates = stillAwaited;
   }
 }

@@ -16,7 +16,7 @@ import { callerOf, hasChildId, jobIdOf } from "../../definitions/record-headers.
 import type { Jobs } from "../../jobs/jobs.ts";
 import { digestOf } from "../../state/deduplication/job-ids.ts";
 import type { ChildCanceller } from "../children/child-canceller.ts";
-import { type Fate, UNKNOWN } from "../children/fate.ts";
+import { type Fate, hasEnded, type StoppingFate, UNKNOWN } from "../children/fate.ts";
 import { type FateRequests, PARENT_GENERATION } from "./fate-requests.ts";
 
 /** Each lookup holds a job's record. */
@@ -75,7 +75,7 @@ export class EndingChildIds {
   /** Returns when the parent ended, or null if none of its children will be cancelled. */
   async findEndMs(parent: string): Promise<number | null> {
     const fate = await this.#findFate(parent);
-    return "atMs" in fate ? fate.atMs : null;
+    return hasEnded(fate) ? fate.atMs : null;
   }
 
   #childrenIn(records: readonly StoredRecord[]): NewChild[] {
@@ -129,6 +129,6 @@ function unreadRepeatsIn(children: readonly NewChild[]): UnreadRepeat[] {
   return repeats;
 }
 
-function hasEndedBefore(fate: Fate, atMs: number): fate is Extract<Fate, { readonly atMs: number }> {
-  return "atMs" in fate && fate.atMs < atMs;
+function hasEndedBefore(fate: Fate, atMs: number): fate is StoppingFate {
+  return hasEnded(fate) && fate.atMs < atMs;
 }

@@ -13,6 +13,8 @@
  * `unanswered`). It has two stages:
  * 1. At first the parent counts as `ending`, so its children wait. Its queue may have acknowledged a cancel just before it went down.
  * 2. After 30 seconds the outage is long (`isLong`). The parent then counts as `alive`, or one broken queue would stop the others forever.
+ *
+ * Both fates are marked as assumed. A child that already waits for a dead parent ignores them, and goes on waiting.
  */
 import { type Clock, settlesWithin } from "../../../../lib/clock.ts";
 import { isPicoError } from "../../../../lib/errors.ts";
@@ -20,7 +22,7 @@ import type { Logger } from "../../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../../metadata/log/refresh-view.ts";
 import { type JobOrigin, parseRef } from "../../../../wire/jobs.ts";
-import { ALIVE, combineFates, type Fate, UNKNOWN, UNKNOWN_END_MS } from "../children/fate.ts";
+import { ASSUMED_ALIVE, combineFates, type Fate, UNKNOWN, UNKNOWN_END_MS } from "../children/fate.ts";
 import type { ParentQueues } from "../children/parent-queues.ts";
 import { type ChildRequests, REQUEST_CHILDREN_MAX } from "../children/requests.ts";
 import { Outages } from "./outages.ts";
@@ -174,12 +176,12 @@ export class FateRequests {
       this.#warnedAtMs = clock.monotonicMs();
       log.warn("a queue of parents does not respond, so their children start even if they are about to be cancelled", { parent });
     }
-    return ALIVE;
+    return ASSUMED_ALIVE;
   }
 
   /** The fate that is assumed during a short outage. It makes children wait. */
   get #endingNow(): Fate {
-    return { state: "ending", atMs: this.deps.metadata.databaseNowMs() };
+    return { state: "ending", atMs: this.deps.metadata.databaseNowMs(), isAssumed: true };
   }
 }
 

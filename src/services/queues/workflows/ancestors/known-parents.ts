@@ -11,7 +11,7 @@ import type { QueueContext } from "../../core/context.ts";
 import { originOfEntry } from "../../core/endings/ending-job.ts";
 import type { Jobs } from "../../jobs/jobs.ts";
 import type { Entry } from "../../state/entries/entry.ts";
-import { ALIVE, type Fate } from "../children/fate.ts";
+import { ALIVE, ASSUMED_ALIVE, type Fate } from "../children/fate.ts";
 import type { FateRequests } from "./fate-requests.ts";
 
 /** The most jobs that are saved at an unload. Each takes up to 60 bytes, and a node may have thousands of unloaded queues. */
@@ -76,11 +76,12 @@ export class KnownParents {
     return JSON.stringify([...entries].flatMap((entry) => this.#toLiveJob(entry)));
   }
 
-  /** Returns the job as a list of one. The list is empty if the job has ended, has been redriven, or its parent is not known. */
+  /** Returns the job as a list of one. The list is empty if the job has ended or died, has been redriven, or its parent is not known. */
   #toLiveJob(entry: Entry): LiveJob[] {
     const { state } = this.context;
     const parent = this.of(entry);
-    const origin = entry.state === "settled" || !state.isSource(entry.streamId) ? null : originOfEntry(state, entry);
+    const isAlive = entry.state !== "settled" && entry.state !== "dead";
+    const origin = isAlive && state.isSource(entry.streamId) ? originOfEntry(state, entry) : null;
     return origin === null || parent === undefined ? [] : [[origin.segmentId, origin.offset, origin.timestampMs, parent]];
   }
 
@@ -98,9 +99,9 @@ export class KnownParents {
 
 /**
  * Returns the fates of the jobs at `origins` for a queue that is unloaded. `packed` is the text from `pack`. No job ends while its queue is
- * unloaded, so each saved job is `alive` unless an ancestor has ended. Returns null if the queue must be loaded, in two cases:
+ * unloaded, so each saved job is `alive` unless an ancestor has ended or died. Returns null if the queue must be loaded, in two cases:
  * - One of the jobs was not saved.
- * - An ancestor has ended, and only the loaded queue can decide whether its job ends too.
+ * - An ancestor has ended or died, and only the loaded queue can decide whether its job shares that fate.
  */
 export async function findFatesWithoutLoad(
   requests: FateRequests,
@@ -118,8 +119,9 @@ export async function findFatesWithoutLoad(
     parents.filter((parent) => typeof parent === "string"),
     generation + 1,
   );
-  // Only the fate of a job that has ended has `atMs`.
-  return fatesOfParents.values().some((fate) => "atMs" in fate) ? null : origins.map(() => ALIVE);
+  // Only the fate of a job that has ended or died has `atMs`.
+  if (fatesOfParents.values().some((fate) => "atMs" in fate)) return null;
+  return parents.map((parent) => (typeof parent === "string" && fatesOfParents.get(parent)?.isAssumed ? ASSUMED_ALIVE : ALIVE));
 }
 
 function parseSaved(packed: string): LiveJob[] {

@@ -4,11 +4,12 @@
  * arrive in time or to survive a restart.
  *
  * When a job ends, a cleanup in the background cancels its children, whose cleanups cancel theirs, and so on. So a job is also `ending` if
- * one of its ancestors is. For a job B with a parent A, this class therefore works in three steps:
+ * one of its ancestors is, and likewise `dead`. For a job B with a parent A, this class therefore works in three steps:
  *
  * 1. Look up B, to find A.
  * 2. Ask A's queue for A's fate.
- * 3. If A has ended, and its cleanup is going to cancel B, then B is `ending`. Otherwise look up B again, and return its own fate.
+ * 3. If A has ended, and its cleanup is going to cancel B, then B is `ending`. Otherwise look up B again. It is `dead` if it would have to
+ *    wait for a dead A, and otherwise has its own fate.
  *
  * The second lookup is needed because A's whole cleanup may run between steps 1 and 2. Step 1 has then seen B alive, and step 2 sees that
  * A is no longer `ending`, although B has been cancelled in between.
@@ -23,8 +24,8 @@ import { type Found, ignoreMissingJob, type Jobs } from "../../jobs/jobs.ts";
 import type { Entry } from "../../state/entries/entry.ts";
 import { hasChildrenToCancel } from "../children/cancel-calls.ts";
 import type { ChildCanceller } from "../children/child-canceller.ts";
-import { ALIVE, type Fate, UNANSWERED, UNKNOWN } from "../children/fate.ts";
-import { parentStepsOf } from "../children/parent-steps.ts";
+import { ALIVE, type Fate, type StoppingFate, UNANSWERED, UNKNOWN } from "../children/fate.ts";
+import { hasOpenKeptCall, parentStepsOf } from "../children/parent-steps.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
 import type { FateRequests } from "./fate-requests.ts";
 import type { KnownParents } from "./known-parents.ts";
@@ -44,10 +45,17 @@ interface ParentFatesDeps {
   readonly canceller: ChildCanceller;
 }
 
-/** A job's fate without regard to its ancestors. `parent` is null unless the job is alive and has one. */
+/** A job's fate without regard to its ancestors. */
 interface OwnFate {
   readonly fate: Fate;
-  readonly parent: string | null;
+  /** Absent unless the job is alive or dead, and has a parent. */
+  readonly lineage?: Lineage;
+}
+
+interface Lineage {
+  /** Where the job was first sent. If a rerun has passed the job's children on, this is its replacement. */
+  readonly job: JobOrigin;
+  readonly parent: string;
 }
 
 export class ParentFates {
@@ -64,22 +72,25 @@ export class ParentFates {
   async find(origins: readonly JobOrigin[], generation: number): Promise<Fate[]> {
     const { clock, inBackground } = this.context;
     const fates = origins.map(() => UNANSWERED);
-    // The parent of each job that is alive and has one, by the job's index in `origins`. Only these jobs need steps 2 and 3.
-    const parents = new Map<number, string>();
+    // The jobs that have a parent, by their indexes in `origins`. Only these need steps 2 and 3.
+    const lineages = new Map<number, Lineage>();
     const lookUp = async ([at, origin]: [number, JobOrigin]): Promise<void> => {
-      const { fate, parent } = await this.#findOwnFate(origin);
-      if (parent === null) fates[at] = fate;
-      else parents.set(at, parent);
+      const { fate, lineage } = await this.#findOwnFate(origin);
+      if (lineage === undefined) fates[at] = fate;
+      else lineages.set(at, lineage);
     };
     const lookUpAgain = async ([at, origin]: [number, JobOrigin], fatesOfParents: ReadonlyMap<string, Fate>): Promise<void> => {
-      const parent = parents.get(at);
-      if (parent === undefined) return;
-      fates[at] =
-        (await this.#inheritedFate(origin, parent, fatesOfParents.get(parent) ?? UNKNOWN)) ?? (await this.#findOwnFate(origin)).fate;
+      const lineage = lineages.get(at);
+      if (lineage === undefined) return;
+      const ofParent = fatesOfParents.get(lineage.parent) ?? UNKNOWN;
+      const inherited = await this.#inheritedFate(lineage, ofParent);
+      const fate = inherited?.state === "ending" ? inherited : withDeathOfAncestor((await this.#findOwnFate(origin)).fate, inherited);
+      fates[at] = ofParent.isAssumed === true && fate.state !== "dead" ? { ...fate, isAssumed: true } : fate;
     };
     const finding = this.#visit(origins, lookUp).then(async () => {
-      if (parents.size === 0) return;
-      const fatesOfParents = await this.deps.fateRequests.ask(parents.values(), generation + 1);
+      if (lineages.size === 0) return;
+      const parents = lineages.values().map(({ parent }) => parent);
+      const fatesOfParents = await this.deps.fateRequests.ask(parents, generation + 1);
       await this.#visit(origins, (job) => lookUpAgain(job, fatesOfParents));
     });
     inBackground(finding);
@@ -96,10 +107,10 @@ export class ParentFates {
     await mapConcurrently([...known, ...others], CONCURRENT_LOOKUPS_MAX, (job) => visit(job).catch(ignorePicoError));
   }
 
-  /** Returns the fate `ending` if the job will be cancelled because its own parent has ended, and otherwise null. */
-  async #inheritedFate(origin: JobOrigin, parent: string, fate: Fate): Promise<Fate | null> {
+  /** Returns `ending` if the job will be cancelled with its own parent, `dead` if it must wait for that, and otherwise null. */
+  async #inheritedFate({ job: origin, parent }: Lineage, fate: Fate): Promise<StoppingFate | null> {
     const { canceller } = this.deps;
-    // `fate` is the parent's, and has `atMs` only if the parent has ended.
+    // `fate` is the parent's, and has `atMs` only if the parent has died or ended.
     if (!("atMs" in fate)) return null;
     const found = await this.#findJob(origin);
     // The job inherits nothing in two cases:
@@ -110,14 +121,14 @@ export class ParentFates {
     const verdict = canceller.judge(found, parent, fate);
     // `cancel` means that the parent's cleanup is over and has missed this job, so nothing else would cancel it.
     if (verdict === "cancel") this.context.inBackground(canceller.cancelUnlisted(parent, [origin]));
-    return verdict === "start" ? null : { state: "ending", atMs: fate.atMs };
+    return verdict === "start" ? null : { state: fate.state === "dead" ? "dead" : "ending", atMs: fate.atMs };
   }
 
   /** Looks up the job itself, without asking about its ancestors. */
   async #findOwnFate(origin: JobOrigin): Promise<OwnFate> {
     const { withheld, nowMs } = this.context;
     const { jobs, knownParents } = this.deps;
-    // If the job has an entry and its parent is cached, the job is alive, and its record need not be read.
+    // If the job has an entry and its parent is cached, its record need not be read.
     let parent = this.#knownParentOf(jobs.entryInSource(origin));
     const found = parent === undefined ? await this.#findJob(origin) : null;
     // Get the entry again, because the job may have ended during the read.
@@ -128,15 +139,18 @@ export class ParentFates {
     // A request that is about to end jobs, such as a purge, first withholds them from workers, either singly or all at once. They already
     // count as ending.
     if (withheld.includesAll || (position !== undefined && withheld.has(position))) {
-      return { fate: { state: "ending", atMs: nowMs() }, parent: null };
+      return { fate: { state: "ending", atMs: nowMs() } };
     }
-    if (position === undefined) return { fate: await this.#fateOfEndedJob(origin), parent: null };
+    if (position === undefined) return this.#fateOfEndedJob(origin);
     parent ??= found === null ? null : callerOf(found.job.record);
     if (entry !== undefined) {
       knownParents.note(entry, parent);
       knownParents.noteAsked(entry);
     }
-    return { fate: ALIVE, parent };
+    const isDead = found === null ? entry?.state === "dead" : found.job.state === "dead";
+    // A job that has just died has no time of death until its dead letter is stored.
+    const fate: Fate = isDead ? { state: "dead", atMs: found?.job.deadAtMs ?? nowMs() } : ALIVE;
+    return parent === null ? { fate } : { fate, lineage: { job: origin, parent } };
   }
 
   /** Returns null if the job is known to have no parent, and undefined if its record must be read to tell. */
@@ -145,7 +159,7 @@ export class ParentFates {
   }
 
   /** For a job that is no longer in the queue. It is `ending` for as long as its children may still be cancelled. */
-  async #fateOfEndedJob(origin: JobOrigin): Promise<Fate> {
+  async #fateOfEndedJob(origin: JobOrigin): Promise<OwnFate> {
     const { state, nowMs } = this.context;
     const { streams } = this.deps;
     const name = streams.nameOf(origin);
@@ -156,22 +170,38 @@ export class ParentFates {
       // A child is waiting for this cleanup, so have it run soon.
       state.stepCleanups.expedite(origin, end?.endedAtMs);
       // The cleanup spares a child that was redriven after `atMs`. If the time of the end is unknown, 0 lets every redriven child start.
-      return { state: "ending", atMs: removedAtMs ?? end?.endedAtMs ?? 0 };
+      return { fate: { state: "ending", atMs: removedAtMs ?? end?.endedAtMs ?? 0 } };
     }
     if (state.reruns.find(origin) !== undefined) {
-      // The children of the calls that a rerun has kept still name this job, and must not start while the replacement is ending.
-      const { fate } = await this.#findOwnFate(state.reruns.latestOf(origin));
-      if (fate.state === "ending") return fate;
+      // The children of the calls that a rerun has kept still name this job, but belong to the replacement. The cleanup has cancelled
+      // those of the other calls.
+      const replacement = state.reruns.latestOf(origin);
+      // The calls are read first. They are deleted once the replacement has ended, which the lookup then sees.
+      const awaitsKeptCall = await hasOpenKeptCall(this.context, streams, replacement);
+      const own = await this.#findOwnFate(replacement);
+      const canRunAgain = own.fate.state === "alive" || own.fate.state === "dead";
+      if (own.fate.state === "ending" || (awaitsKeptCall && canRunAgain)) return own;
     }
-    if (end?.outcome === "cancelled" || end?.outcome === "purged") return { state: "removed", atMs: end.endedAtMs };
+    if (end?.outcome === "cancelled" || end?.outcome === "purged") return { fate: { state: "removed", atMs: end.endedAtMs } };
     // The history does not say that the job was removed. Two cases are left:
     // - It has just been removed all the same (`removedAtMs`). Its worker may still be sending children, which are cancelled once the
     //   worker reports them, so they must wait.
     // - It has succeeded or is not known, and no further child will be cancelled.
-    return removedAtMs === null ? UNKNOWN : { state: "ending", atMs: removedAtMs };
+    return { fate: removedAtMs === null ? UNKNOWN : { state: "ending", atMs: removedAtMs } };
   }
 
-  #findJob(origin: JobOrigin): Promise<Found | null> {
-    return this.deps.jobs.findJobOrCopy(origin).catch(ignoreMissingJob);
+  async #findJob(origin: JobOrigin): Promise<Found | null> {
+    const { jobs } = this.deps;
+    const found = await jobs.findJobOrCopy(origin).catch(ignoreMissingJob);
+    if (found?.job.state !== "dead") return found;
+    // A dead letter can outlast the move of its job, whose copy may be running by now.
+    return (await jobs.findCopy(origin).catch(ignoreMissingJob)) ?? found;
   }
+}
+
+/** `ofAncestor` is null unless the job must wait for a dead ancestor. The later of two deaths decides which redriven children wait. */
+function withDeathOfAncestor(own: Fate, ofAncestor: StoppingFate | null): Fate {
+  if (ofAncestor === null) return own;
+  const hasDiedEarlier = own.state === "dead" && own.atMs < ofAncestor.atMs;
+  return own.state === "alive" || hasDiedEarlier ? ofAncestor : own;
 }

@@ -10,8 +10,7 @@
  */
 
 import { isPicoError, type PicoError } from "../../../../lib/errors.ts";
-import { callOfRound } from "../../../../wire/call-dependents.ts";
-import { callOfPartial, parseCall, type StoredCall } from "../steps/call-format.ts";
+import { parseCall, type StoredCall, wholeCallOf } from "../steps/call-format.ts";
 import type { CallProgress } from "../steps/call-table.ts";
 import type { StepReader } from "../steps/step-reader.ts";
 import { askCalledQueue, REQUEST_CHILDREN_MAX, type RequestDeps } from "./requests.ts";
@@ -123,7 +122,7 @@ async function groupsToCancel(steps: ParentSteps, calls: readonly CallProgress[]
  * left out.
  */
 function unfinishedGroupsOf(calls: readonly CallProgress[]): CallProgress[][] {
-  const groups = Map.groupBy(calls, (call) => callOfPartial(call.name) ?? callOfRound(call.name) ?? call.name);
+  const groups = Map.groupBy(calls, (call) => wholeCallOf(call.name));
   return [...groups.values()].filter((related) => related.some(({ counts, childCount }) => counts.result < childCount));
 }
 

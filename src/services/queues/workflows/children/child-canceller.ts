@@ -25,7 +25,7 @@ import type { Job } from "../../definitions/queue-service.ts";
 import { firstOriginOf, hasChildId, originOf, parentOf } from "../../definitions/record-headers.ts";
 import { stepStreamName } from "../../definitions/step-stream-names.ts";
 import { type Found, ignoreMissingJob, type Jobs } from "../../jobs/jobs.ts";
-import { CHILD_WAIT_MS_MAX, type Fate } from "./fate.ts";
+import { CHILD_WAIT_MS_MAX, type StoppingFate } from "./fate.ts";
 import type { ParentFinder } from "./parent-finder.ts";
 import type { Parents } from "./parents.ts";
 
@@ -52,17 +52,19 @@ export class ChildCanceller {
   ) {}
 
   /**
-   * Decides whether a job whose parent has ended may start, must wait or is cancelled. `fate` is the parent's.
+   * Decides whether a job whose parent has died or ended may start, must wait or is cancelled. `fate` is the parent's.
    * `../ancestors/parent-fates.ts` also asks this about a job whose own child is about to start, as that child shares the verdict.
    */
-  judge(found: Found, parentRef: string, fate: Fate & { readonly atMs: number }): Verdict {
+  judge(found: Found, parentRef: string, fate: StoppingFate): Verdict {
     const { state, view, queue, nowMs } = this.context;
     const { record } = found.job;
     // After the cleanup, use 0 to spare any redriven job. The end that counts may be that of a distant ancestor, whose time only the
     // cleanup knew, and the cleanup has already cancelled the listed jobs that were redriven before it.
-    const parent = { ref: parentRef, endedAtMs: fate.state === "ending" ? fate.atMs : 0 };
+    // A death is stamped when its letter is stored, so a redrive in the same millisecond has come after it.
+    const endedAtMs = { removed: 0, ending: fate.atMs, dead: fate.atMs - 1 }[fate.state];
+    const parent = { ref: parentRef, endedAtMs };
     if (!this.#endsWithParent(parent, firstOriginOf(queue, record) ?? originOf(found.job), found)) return "start";
-    if (fate.state === "ending") return "wait";
+    if (fate.state !== "removed") return "wait";
     // The cleanup is over, and has not cancelled this job, so no stored call lists it. The default id proves that the parent has sent it.
     // But if several queues read the source, neither the id nor the header says which of them the parent has called.
     const isOnlyQueue = queuesOf(view, state.config.settings.source).length === 1;

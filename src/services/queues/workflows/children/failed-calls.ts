@@ -18,6 +18,8 @@ import type { StoredStep } from "../steps/step-format.ts";
 export interface FailedChild {
   readonly queue: string;
   readonly ref: string;
+  /** The name of its call. */
+  readonly call: string;
   /** Orders the children of all calls. It stays the same when the job stores further records. See `positionOf`. */
   readonly position: number;
 }
@@ -89,7 +91,7 @@ export class FailedCalls {
     return Array.from(this.#calls, ([name, { queue, children, seen, outcomeOffset }]) => {
       const isFinal = outcomeOffset !== null && this.#dependents.of(name, outcomeOffset).length > 0;
       const deadCount = children.values().reduce((count, { isDead }) => count + Number(isDead), 0);
-      const listed = Array.from(children, ([ref, { position }]) => ({ queue, ref, position }));
+      const listed = Array.from(children, ([ref, { position }]) => ({ queue, ref, call: name, position }));
       const hasTimedOut = this.#wakeOffsets.some((offset) => offset >= seen && offset < (outcomeOffset ?? this.#nextOffset));
       const mayHaveLostRace = hasTimedOut || this.#seenMax > seen;
       const hasParentGoneOn = isFinal || (mayHaveLostRace && !hasDiedOf(parent, name, listed));

@@ -22,7 +22,7 @@
  */
 
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
-import { isOverload, isPicoError, PicoError, unavailable } from "../../../../lib/errors.ts";
+import { ignorePicoError, isOverload, isPicoError, PicoError, unavailable } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
 import { formatRef, type JobOrigin, OPEN_CHILDREN_MAX, parseRef, refPrefixOf } from "../../../../wire/jobs.ts";
 import { adviceForMoreRoom } from "../../core/capacity.ts";
@@ -188,20 +188,38 @@ export class Parents implements CallTracker {
     if (!hasEnded) return;
     // Make the parent's end durable first, so that a crash cannot bring it back without its children.
     await this.context.store();
-    await cancelUnstoredCall(this.deps, this.context.queueId, call);
+    // A rerun may have kept this call, or a part of it.
+    const { replacement } = parentStepsOf(this.context, this.deps.streams, this.deps.streams.nameOf(parent));
+    const refs = replacement === undefined ? call.refs : await this.#withoutListed(replacement, step.name, call.refs);
+    await cancelUnstoredCall(this.deps, this.context.queueId, { ...call, refs });
   }
 
   async cancelRefused(first: JobOrigin, step: NewStep): Promise<void> {
     const { queue, queueId } = this.context;
-    const { streams } = this.deps;
-    const stream = streams.nameOf(first);
+    const call = parseCall(step);
     // Spare the children that an earlier, partial call has stored. A later delivery does not send those again, and still waits for them.
-    const earlier = (await streams.summaryOf(stream)).calls.currentVersionOf(step.name);
+    const refs = await this.#withoutListed(this.deps.streams.nameOf(first), step.name, call.refs);
+    await cancelUnstoredCall(this.deps, queueId, { ...call, parent: formatRef(refPrefixOf(queue), first), refs });
+  }
+
+  /** Leaves out the children that these steps list in their call of this name. */
+  async #withoutListed(stream: string, name: string, refs: readonly string[]): Promise<string[]> {
+    const { streams } = this.deps;
+    const earlier = (await streams.summaryOf(stream)).calls.currentVersionOf(name);
     const stored = earlier === undefined ? undefined : await streams.readOne(stream, earlier.offset);
     const listed = new Set(stored === undefined ? [] : parseCall(stored).refs);
-    const call = parseCall(step);
-    const refs = call.refs.filter((ref) => !listed.has(ref));
-    await cancelUnstoredCall(this.deps, queueId, { ...call, parent: formatRef(refPrefixOf(queue), first), refs });
+    return refs.filter((ref) => !listed.has(ref));
+  }
+
+  /**
+   * Tracks the open calls that a rerun has passed to this replacement, since their results may expire before it gets a worker. The old job's
+   * calls were open until now, so the must-run flag is set.
+   */
+  trackKeptCalls(replacement: JobOrigin): void {
+    const { state, inBackground } = this.context;
+    const stream = this.deps.streams.nameOf(replacement);
+    if (!state.config.hasCalls || !this.deps.streams.exists(stream)) return;
+    inBackground(this.#leaveToScanOnFailure(stream, () => this.#trackFromSteps(stream)).catch(ignorePicoError));
   }
 
   /** Stops tracking a parent whose end is durable, and cancels its children. */

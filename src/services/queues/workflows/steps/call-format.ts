@@ -14,6 +14,7 @@
  * - A round, such as "bill (redriven 1)", waits again for children of the call "bill" that died and have been redriven.
  */
 import { assert } from "../../../../lib/assert.ts";
+import { callOfRound } from "../../../../wire/call-dependents.ts";
 import type { JobEnd } from "../../../../wire/jobs.ts";
 import type { NewStep } from "../../definitions/queue-service.ts";
 
@@ -76,4 +77,9 @@ export function callOfPartial(name: string): string | null {
  */
 export function precedesSends(name: string): boolean {
   return name === `${callOfPartial(name)} (partial 0)`;
+}
+
+/** Returns the name that the handler has given to a call, also for the record of a partial call or of a round. */
+export function wholeCallOf(name: string): string {
+  return callOfPartial(name) ?? callOfRound(name) ?? name;
 }

@@ -1,10 +1,11 @@
-/** What the docs say about the dead children that a redrive of many letters skips. */
+/** What the docs say about the dead jobs that a redrive of many letters skips. */
 
 const OPERATIONS = ["step", "sleep", "wait", "call"];
 const ENDS_OF_WAITS = ["signal", "elapsed"];
 
-/** A child that several parents have sent is abandoned only if none of them wants it. */
+/** A job whose id a newer one has taken counts as abandoned. A child that several parents have sent is abandoned if none of them wants it. */
 export function isAbandoned(queue, job) {
+  if (job.state === "dead" && queue.ids.isTakenOver(job)) return true;
   const { headers } = job.origin;
   if (headers["pico-parent"] === undefined || "pico-dead-queue" in headers) return false;
   const first = queue.steps.firstOf(job);

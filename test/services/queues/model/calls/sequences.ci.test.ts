@@ -16,6 +16,13 @@ const SEQUENCES = {
   ...Object.fromEntries(SAMPLE.map(({ name, steps }) => [name, steps])),
   "a parent that is cancelled during its sends cancels its children": [...START, sendChild("c"), ...onParent("cancel"), call("c")],
   "a running child whose record is gone is left to its worker": [...CALL, ...onChild("receive", "trim"), ...onParent("cancel")],
+  "a child waits until its dead parent is redriven": [
+    ...CALL,
+    ...onParent("reject"),
+    ...onChild("receive", "crash", "receive"),
+    ...onParent("redrive"),
+    ...onChild("receive", "result"),
+  ],
   "a dead child loses its own children": [
     ...CALL,
     ...onChild("receive"),

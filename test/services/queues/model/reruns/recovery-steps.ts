@@ -2,6 +2,7 @@
  * The two requests that recover a workflow, with their laws:
  *
  * - A rerun starts with exactly the records that `rules.ts` keeps. So it runs no kept step again, and uses no later value.
+ * - A rerun from a failure needs `force` if it keeps earlier work, and forgets later work.
  * - A crash at any moment leaves either the dead job with all its records, or its one replacement. An acknowledged rerun is the latter.
  * - A redrive revives exactly the dead descendants that their parent has not gone on without, and a repeat after a crash does the rest.
  *
@@ -9,9 +10,10 @@
  * With `rollsBackOwnerOf`, a restore takes the owner of that stream back to before the request, but not the other nodes.
  */
 import { expectEqual, fail } from "../difference.ts";
-import { keptRecords, listedNames, nameOf, openCalls, recordsAfterRerun, standingOf } from "./rules.ts";
+import { keptRecords, listedNames, nameOf, needsForce, recordsAfterRerun, standingOf } from "./rules.ts";
 
 const ONE_OF_BOTH = "there is either the dead job or its one replacement";
+const NEEDS_FORCE = "a rerun that may forget a compensation needs force";
 const REVIVES_EXACTLY = "a redrive revives exactly the dead descendants that are still needed";
 
 /** Returns the response, or null if it is unknown whether the request has had its effect. */
@@ -29,22 +31,24 @@ function statusOfRerun(job, { from, edits }) {
   if (job.state !== "dead") return 409;
   if (from !== undefined && !listedNames(job.records).includes(from)) return 400;
   const hasStoredSteps = listedNames(job.records.filter(({ type }) => type !== "failed")).length > 0;
-  if (edits && from === undefined && hasStoredSteps) return 400;
-  const kept = keptRecords(job.records, from);
-  return openCalls(kept).length > 0 ? 409 : 200;
+  return edits && from === undefined && hasStoredSteps ? 400 : 200;
 }
 
+/** Returns whether the preview asks for `force`. */
 async function checkPreview(session, { name, queue, ref, records }, { from, edits }, expectedStatus) {
   const query = `?edit=${edits === true}${from === undefined ? "" : `&from=${from}`}`;
   const { status, body } = await session.request(queue, "GET", `/messages/${ref}/rerun${query}`);
   expectEqual("a preview is refused like its rerun", name, status, expectedStatus);
-  if (status !== 200) return;
+  if (status !== 200) return false;
   const kept = listedNames(keptRecords(records, from));
   // A step around a stored one has begun, even if it has no record.
   const begun = new Set([...listedNames(records), ...records.flatMap(({ outer }) => outer ?? [])]);
   const repeated = [...begun].filter((each) => !kept.includes(each));
   const shown = { kept: body.kept.map((step) => step.name), repeated: body.repeated.map((step) => step.name) };
   expectEqual("a preview lists what its rerun keeps and repeats", name, shown, { kept, repeated });
+  const need = needsForce(records, from);
+  if (need !== "open") expectEqual(NEEDS_FORCE, name, body.needsForce === true, need === "yes");
+  return body.needsForce === true;
 }
 
 /** Returns the reference of the job's replacement, or null if the job is still dead. */
@@ -118,9 +122,11 @@ function checkOrder(session, revived, plan) {
 export const RECOVERY_STEPS = {
   /** With `edits`, the new job gets another body. With `repeats`, a request that a crash has interrupted is sent again. */
   async rerun(session, job, step) {
-    const request = { from: step.from, body: step.edits ? `${job.name}, edit ${job.replaced.length}` : undefined };
+    const unforced = { from: step.from, body: step.edits ? `${job.name}, edit ${job.replaced.length}` : undefined };
     const status = statusOfRerun(job, step);
-    await checkPreview(session, job, step, status);
+    const force = await checkPreview(session, job, step, status);
+    if (force) expectEqual(NEEDS_FORCE, job.name, (await post(session, job, "rerun", unforced, {})).status, 400);
+    const request = { ...unforced, force };
     let response = await post(session, job, "rerun", request, step);
     if (response === null && step.repeats) response = await post(session, job, "rerun", request, {});
     if (response !== null && response.status !== status) {

@@ -114,3 +114,28 @@ export function standingOf(records, name) {
   const hasWorkAfterSignal = records.some(({ type }, at) => type === "signal" && at > calledAt && workAfter(at).length > 0);
   return hasWorkAfterSignal || workAfter(positionOfLastEnd(records, parts[0])).length > 0 ? "open" : "still needs";
 }
+
+/**
+ * Says whether a rerun needs `force`: "yes" if it starts at a failure, keeps earlier work and forgets later work, and "no" if one of the
+ * three is plainly missing. The other cases are left "open", such as a rerun from a sleep just before the failure.
+ */
+export function needsForce(records, from) {
+  const isWork = ({ type }) => type === "step" || type === "call";
+  const kept = keptRecords(records, from);
+  const forgotten = records.filter((record) => !kept.includes(record));
+  const hasResult = (call, index) =>
+    records.some(({ type, name, value }) => type === "ended" && name === call.name && value.index === index && value.end.type === "result");
+  const lacksResult = (record) => record.type === "call" && !record.value.refs.every((_ref, index) => hasResult(record, index));
+  const isTimeout = ({ type, name }) => type === "elapsed" && positionOf(records, ["wait"], name) >= 0;
+  const isFailure = (record) => record.type === "failed" || isTimeout(record) || lacksResult(record);
+  const forgetsWork = forgotten.some((record) => isWork(record) || record.type === "failed");
+  if (!kept.some(isWork) || !forgetsWork || !forgotten.some(isFailure)) return "no";
+
+  const ofFrom = forgotten.filter((record) => nameOf(record) === from);
+  const last = ofFrom.at(-1);
+  const isAbandonedCall = last !== undefined && ofFrom.filter(({ type }) => type === "call").length === 1 && ofFrom.some(lacksResult);
+  const hasFailed =
+    last?.type === "failed" || (last !== undefined && isTimeout(last)) || (isAbandonedCall && standingOf(records, from) === "gone on");
+  const hasLaterStep = records.slice(records.indexOf(last) + 1).some(({ type }) => type === "step");
+  return hasFailed && hasLaterStep && kept.some(({ type }) => type === "step") ? "yes" : "open";
+}

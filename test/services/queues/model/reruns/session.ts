@@ -31,6 +31,7 @@ export class RerunSession {
    * - `firstRef`: the reference of that replacement before any move, and `refs`: all that the job has had.
    * - `replaced`: for each rerun, the `ref` and the last `receipt` of the job that it replaced, and its `request`.
    * - `stored`: the type and name of the records that the current step has added.
+   * - `hasDied`: whether it has ever been a dead letter.
    * - `expected`: a state that the current step must lead to, with the `law` that says so.
    */
   jobs = [];
@@ -126,7 +127,7 @@ export class RerunSession {
     await this.observe();
   }
 
-  /** Every job that is ready is delivered, and nothing else is left of the reruns. */
+  /** Every job that is ready is delivered unless it waits for a dead parent, and nothing else is left of the reruns. */
   async finish() {
     for (const queue of QUEUES) {
       await this.run({ do: "receive", queue });
@@ -134,7 +135,7 @@ export class RerunSession {
       await this.run({ do: "receive", queue });
       const { ready, leased, delayed, dead } = await this.api(queue).call("GET", "");
       const count = (state) => this.jobs.filter((job) => job.queue === queue && job.state === state).length;
-      const expected = { ready: 0, leased: count("leased"), delayed: count("delayed"), dead: count("dead") };
+      const expected = { ready: count("ready"), leased: count("leased"), delayed: count("delayed"), dead: count("dead") };
       expectEqual("there is either the dead job or its one replacement", queue, { ready, leased, delayed, dead }, expected);
     }
     // A crash during any redrive can leave the letter in the dead-letter queue.

@@ -93,14 +93,28 @@ function checkEnds(session, job) {
   }
 }
 
+/** Returns the jobs whose calls list this one. After a rerun, that is so only for the calls that it has kept. */
+function parentsOf(session, job) {
+  return session.jobs.filter((each) => each.state !== "done" && session.childrenOf(each.records).includes(job));
+}
+
+function mayWait(session, job) {
+  return parentsOf(session, job).some((parent) => parent.state === "dead" || mayWait(session, parent));
+}
+
+/** A job that has died may have been redriven since the death of its parent, and then starts. */
+function mustWait(session, job) {
+  return !job.hasDied && parentsOf(session, job).some((parent) => parent.state === "dead" || mustWait(session, parent));
+}
+
 export const WORKER_STEPS = {
   async send(session, _job, step) {
     await send(session, step);
   },
 
-  /** Takes every job that is ready. */
+  /** Takes every job that is ready, unless it waits for a dead parent. */
   async receive(session, _job, { queue = "jobs" }) {
-    const ready = new Set(session.jobs.filter((job) => job.queue === queue && job.state === "ready"));
+    const ready = new Set(session.jobs.filter((job) => job.queue === queue && job.state === "ready" && !mayWait(session, job)));
     for (let isEmpty = false; !isEmpty; ) {
       const { messages } = await session.api(queue).call("POST", "/receive", { max: 100, waitMs: ready.size > 0 ? 2000 : 0 });
       isEmpty = messages.length === 0;
@@ -108,6 +122,7 @@ export const WORKER_STEPS = {
         const job = session.jobs.find((each) => each.ref === ref);
         if (job === undefined) fail("there is either the dead job or its one replacement", `${ref} with the body "${body}" was delivered`);
         expectEqual("a rerun has the new body, or else the old one", job.name, body, job.body);
+        if (mustWait(session, job)) fail("no child starts while its parent is dead", `${job.name} was delivered`);
         checkEnds(session, job);
         job.receipt = receipt;
         ready.delete(job);
@@ -166,6 +181,7 @@ export const WORKER_STEPS = {
   async reject(session, job) {
     if (job.state !== "leased") return;
     await settle(session, job, "reject", { receipt: job.receipt, error: "rejected" });
+    job.hasDied = true;
     job.expected = { state: "dead", law: "a rejected job dies" };
   },
 

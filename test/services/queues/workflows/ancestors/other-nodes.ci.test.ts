@@ -46,6 +46,23 @@ test.each([
   for (const ref of refs) expect(await fateOf(children, ref)).toBe("cancelled");
 });
 
+test("children wait for a dead parent through a long outage of its queue, and through a failover of their own", async () => {
+  using scene = await start();
+  const { nodes, parents, children, atOwner, parent, refs } = scene;
+  await parents.call("POST", `/messages/${parent.ref}/retry`);
+  await parents.settle({ reject: [{ receipt: (await parents.receive())[0].receipt, error: "bad" }] });
+  expect(await refsReceived(atOwner)).toEqual([]);
+  nodes.lose("messages", 40_000);
+  await nodes.pass(36_000);
+  expect(await refsReceived(atOwner)).toEqual([]);
+  await nodes.pass(8000);
+  await nodes.failOver(2);
+  expect(await refsReceived(children)).toEqual([]);
+  await parents.call("POST", "/redrive");
+  await nodes.pass(1000);
+  expect(await refsReceived(children)).toEqual(refs);
+});
+
 test("children wait while their parents' queue is unreachable, and start once it responds", async () => {
   using scene = await start();
   const { nodes, atOwner, refs } = scene;
