@@ -5,7 +5,7 @@ export const COMMANDS =
     " ",
   );
 export const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
-export const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
+export const GROUP_COMMANDS = ["ls", "describe", "reset", "delete-offsets", "delete"];
 export const QUEUE_COMMANDS =
   "create set ls describe send work pause resume pause-key resume-key keys jobs job cancel retry result steps signal time-out schedule schedules run-schedule unschedule dead redrive rerun purge discard-results delete".split(
     " ",

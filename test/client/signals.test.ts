@@ -81,6 +81,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
     "PicoGroup.offsets": () => group.offsets(options),
     "PicoGroup.commit": () => group.commit({ "/s": 1 }, options),
     "PicoGroup.reset": () => group.reset({ to: "start", ...options }),
+    "PicoGroup.deleteOffsets": () => group.deleteOffsets("/s", options),
     "PicoGroup.delete": () => group.delete(options),
     "PicoQueue.updateSettings": () => queue.updateSettings({}, options),
     "PicoQueue.send": () => queue.send({ id: 1 }, options),
