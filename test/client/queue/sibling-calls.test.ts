@@ -16,6 +16,15 @@ async function runOthers(scene: CallScene, handler): Promise<void> {
   await working;
 }
 
+/** Starts the child, which could not start after its parent's death. Returns a function that lets it die. */
+async function startChild(scene: CallScene): Promise<() => Promise<void>> {
+  const [{ receipt }] = await scene.children.receive();
+  return async () => {
+    await scene.children.settle({ reject: [{ receipt, error: "no luck" }] });
+    await eventually(async () => (await scene.job.describe()).children.open === 0);
+  };
+}
+
 async function withTwoCalls(): Promise<CallScene> {
   const scene = await CallScene.withParent({ attemptsMax: 1 });
   await scene.client.queue("others").create({ attemptsMax: 1 });
@@ -43,9 +52,10 @@ test.each([
   await using scene = await withTwoCalls();
   const handler = (job) => goOn(callBoth(scene, job), job);
   await scene.deliver(handler);
+  const failChild = await startChild(scene);
   await runOthers(scene, other);
   await scene.deliver(handler);
-  await scene.runChildren(fail);
+  await failChild();
   await expectSkipped(scene);
 });
 
@@ -55,16 +65,18 @@ test.each([
   ["has thrown after a timeout", (job) => job.sleep("limit", DAY_MS)],
 ])("a child stays dead if its parent %s", async (_, beside) => {
   await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  let failChild: (() => Promise<void>) | undefined;
   const handler = async (job) => {
     const shipping = job.call("ship", scene.children, 2);
     await eventually(async () => (await scene.callNames()).length > 0);
+    failChild ??= await startChild(scene);
     await Promise.race([shipping, beside(job)]).then(decline);
   };
   if ((await scene.deliver(handler)) === "delayed") {
     await scene.job.retry();
     expect(await scene.deliver(handler)).toBe("dead");
   }
-  await scene.runChildren(fail);
+  await failChild();
   await expectSkipped(scene);
 });
 
@@ -72,9 +84,10 @@ test("a parent that has died of one of two calls takes both children along", asy
   await using scene = await withTwoCalls();
   const handler = (job) => Promise.all(callBoth(scene, job));
   await scene.deliver(handler);
+  const failChild = await startChild(scene);
   await runOthers(scene, fail);
   expect(await scene.deliver(handler)).toBe("dead");
-  await scene.runChildren(fail);
+  await failChild();
   expect(await scene.job.redrive()).toEqual({ redriven: 3, skipped: [] });
 });
 

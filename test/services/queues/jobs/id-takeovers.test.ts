@@ -76,7 +76,8 @@ test.each(["succeeded", "been cancelled", "been cancelled unread"])(
     await cluster.skip(2 * WINDOW_MS);
     queue = await queue.restart();
     expect([await queue.refOf("a"), await queue.fates(dead.ref)]).toEqual([null, ["dead"]]);
-    await queue.call("POST", "/redrive");
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 0, skipped: 1 });
+    await queue.call("POST", `/messages/${dead.ref}/retry`);
     expect(await queue.refOf("a")).toBe(dead.ref);
   },
 );

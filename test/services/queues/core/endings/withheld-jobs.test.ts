@@ -153,10 +153,11 @@ test("the redrive of one withheld letter does not start the next in an ordered d
   expect(await queue.refsReceived()).toHaveLength(1);
 });
 
-test("the children of letters that are withheld for a redrive are still delivered", async () => {
+test("the children of letters that are withheld for a redrive are delivered once that has happened", async () => {
   await using family = await Family.create();
   const parent = await family.calling();
   await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
   expect(await withhold(family.parents, [parent.ref], { redrive: true })).toEqual({ withheld: 1 });
+  await family.parents.call("POST", `/messages/${parent.ref}/retry`);
   expect(await family.children.refsReceived()).toEqual(parent.refs);
 });

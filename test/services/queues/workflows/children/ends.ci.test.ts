@@ -123,10 +123,11 @@ test("a child is counted once, through partial calls and a later round", async (
 test("after a crash, a dead parent still gets its results", async () => {
   await using family = await Family.create();
   const parent = await family.calling();
+  const child = await family.children.receiveOne();
   await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
   await family.parents.dead();
   await family.restart();
-  await family.finishChild(1);
+  await family.finishChild(1, child);
   await family.untilOpen(parent, 0);
   expect(await family.endsOf(parent)).toEqual([result(1)]);
 });

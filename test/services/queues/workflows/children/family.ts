@@ -75,8 +75,9 @@ export class Family {
     return parent;
   }
 
-  async finishChild(result: unknown): Promise<void> {
-    const { ref, receipt } = await this.children.receiveOne();
+  /** Finishes the running child, or else the next one. */
+  async finishChild(result: unknown, running?: Delivered): Promise<void> {
+    const { ref, receipt } = running ?? (await this.children.receiveOne());
     await this.children.call("POST", `/messages/${ref}/output`, { receipt, result });
     await this.children.settle({ ack: [receipt] });
   }

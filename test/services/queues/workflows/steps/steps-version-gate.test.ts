@@ -28,7 +28,11 @@ test.each([
   const other = await queue.post();
   expect(await receive(queue, {})).toMatchObject([{ ref: other }]);
   for (let count = 0; count < 3; count++) {
-    expect(await queue.job(ref)).toMatchObject({ state: "delayed", attempts: 0, error: expect.stringContaining("upgrade the workers") });
+    expect(await queue.job(ref)).toMatchObject({
+      state: "delayed",
+      attempts: 0,
+      error: expect.stringContaining("waits for a newer worker"),
+    });
     await cluster.clock.advance(1000);
     expect(await receive(queue, {})).toEqual([]);
   }
