@@ -50,7 +50,7 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
     const topic = openTopic(client, operand);
     const isJson = values.isOn("--json");
     const settings = await topic.settings();
-    const trimmedBy = client.protocol === "pico" ? await findTrimmingQueues(client, topic.name) : [];
+    const trimmedBy = client.protocol === "pico" ? await findTrimmingQueues(self, client, topic.name) : [];
     const json = { ...settingsJson(topic.name, settings), ...(trimmedBy.length > 0 && { trimmedBy }) };
     const lines = [...settingsLines(topic.name, settings), ...trimmedBy.map((queue) => `trimmed-by-queue=${toPlainLine(queue)}`)];
     if (!isJson) {

@@ -15,6 +15,7 @@ import { findRewinds } from "../coordination/restore-check.ts";
 import type { PayloadSweeper } from "../payloads/sweeper.ts";
 import type { Queues } from "../queues/service/queues.ts";
 import { ObjectSearch, type ObjectSearchDeps } from "./object-search.ts";
+import { hasRunningPrivateErasure, startPrivateErasures } from "./private-streams.ts";
 import {
   FINISHED,
   findUnconfirmedNode,
@@ -106,11 +107,14 @@ export class ErasureStages {
     return search.isFinished ? FINISHED : { kind: "working", note: `data objects left to search: ${search.pendingCount}` };
   }
 
-  async #awaitReaders({ scopeId, erasure }: RunningErasure): Promise<Progress> {
+  async #awaitReaders(running: RunningErasure): Promise<Progress> {
+    const { scopeId, erasure } = running;
     const node = findUnconfirmedNode(this.deps.metadata.view, erasure);
     if (node !== null) return waitingForNode(node, "drop its cached records");
     // A queue recognizes an erased job by its missing record, so this follows the nodes' confirmations.
-    return (await this.deps.queues.removeErasedJobs(scopeId)) ? FINISHED : CANCELLING_JOBS;
+    if (!(await this.deps.queues.removeErasedJobs(scopeId))) return CANCELLING_JOBS;
+    await startPrivateErasures(this.deps, running);
+    return FINISHED;
   }
 
   /** The table's committer finishes this stage. */
@@ -137,7 +141,8 @@ export class ErasureStages {
     return { kind: "waiting", note: `waiting until ${expiry} to delete recent payloads, because their tickets are valid until then` };
   }
 
-  async #awaitDeletes({ scopeId, erasure }: RunningErasure): Promise<Progress> {
+  async #awaitDeletes(running: RunningErasure): Promise<Progress> {
+    const { scopeId, erasure } = running;
     const { metadata, gc } = this.deps;
     if (isGcHeld(metadata)) return WAITING_FOR_BACKUP;
     const node = findUnconfirmedNode(metadata.view, erasure);
@@ -153,7 +158,10 @@ export class ErasureStages {
       }
       if (!gc.isDeleted(objectId)) leftCount += 1;
     }
-    if (leftCount === 0) return (await this.deps.deleteLateTableFiles(scopeId)) ? FINISHED : WAITING_FOR_BACKUP;
-    return { kind: "waiting", note: `replaced data objects left to delete, a minute after their last use: ${leftCount}` };
+    if (leftCount > 0)
+      return { kind: "waiting", note: `replaced data objects left to delete, a minute after their last use: ${leftCount}` };
+    if (hasRunningPrivateErasure(metadata.view, running))
+      return { kind: "waiting", note: "erasing the jobs that queues have rerun or resent" };
+    return (await this.deps.deleteLateTableFiles(scopeId)) ? FINISHED : WAITING_FOR_BACKUP;
   }
 }

@@ -6,8 +6,10 @@ import { NO_AUDITOR } from "../../../src/services/audit/acts.ts";
 import { ErasedJobRemoval } from "../../../src/services/queues/service/erased-job-removal.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
+import { createSibling, postDead, WITH_DEAD_LETTER_QUEUE } from "../../services/queues/erasure/erasing.ts";
 import { JobRequests } from "../../services/queues/job-requests.ts";
 import { bodiesOf, QueueRequests } from "../../services/queues/queue-requests.ts";
+import { commit } from "../../services/queues/reader-steps.ts";
 import { deadJob, kill, step } from "../../services/queues/recovery/dead-jobs.ts";
 import { Family } from "../../services/queues/workflows/children/family.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -128,4 +130,35 @@ test.each(["/jobs", "/failed"])("a move task makes no copy of a message that is 
   await startMessageMoveTask(call);
   await eventually("the task has ended", async () => ((await listMessageMoveTasks(call)) as Json).Results[0].Status === "COMPLETED");
   expect(bodiesOf(await queue.receive())).toEqual(["other"]);
+});
+
+test("a move task runs its messages from their letters if a group reads their queue's stream", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, WITH_DEAD_LETTER_QUEUE);
+  const failed = await createSibling(queue, "failed");
+  await commit(queue.node.core, 0);
+  const refs = await postDead(queue, { body: "a" }, { body: "b" });
+  const { queues, holds, metadata } = queue.node.core;
+  const { signal } = new AbortController();
+  const context: Json = {
+    clock: cluster.clock,
+    log: silentLog,
+    auditor: NO_AUDITOR,
+    queues,
+    holds,
+    metadata,
+    recentSettings: new Map(),
+    stopping: signal,
+  };
+  const exchange: Json = { grant: null, forwarded: null, headers: {}, request: { signal } };
+  const call = new Call(context, exchange, new Input({ SourceArn: "arn:aws:sqs:us-east-1:000000000000:failed" }), "task");
+  await startMessageMoveTask(call);
+  const latest = async () => ((await listMessageMoveTasks(call)) as Json).Results[0];
+  await eventually("the task has ended", async () => {
+    await cluster.clock.advance(100);
+    return (await latest()).Status !== "RUNNING";
+  });
+  expect(await latest()).toMatchObject({ Status: "COMPLETED", ApproximateNumberOfMessagesMoved: 2 });
+  expect([await queue.refsReceived(), await failed.receive()]).toEqual([refs, []]);
+  expect(bodiesOf(await queue.node.records("/jobs"))).toEqual(["a", "b"]);
 });

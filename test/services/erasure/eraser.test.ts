@@ -278,3 +278,22 @@ test("the records that other forks share with a deleted source are erased only b
   await reach(group, node, "/a", "unreadable");
   expect(await contents(node, "/b")).toBe("");
 });
+
+test("an erasure of a queue's source also removes the bytes of its private jobs, and spares the others and later ones", async () => {
+  using group = newGroup();
+  const node = await group.start(1);
+  await settled(node.queues.create("s", {}));
+  const send = (key, body) => settled(node.queues.sendPrivate("s", { key: Buffer.from(key), headers: [], body: Buffer.from(body) }));
+  // This job keeps the queue from trimming the next.
+  await send("bob", "other");
+  await send("ann", "secret");
+  await upload(node);
+  await erase(node, "/s", "ann");
+  await group.clock.advance(5);
+  await send("ann", "later");
+
+  await reach(group, node, "/s", "gone");
+  expect(await holdersOf(group, node, "secret")).toEqual([]);
+  const { messages } = await settled(node.queues.receive("s", { max: 10, waitMs: 0, leaseMs: null }, new AbortController().signal));
+  expect(messages.map(({ record }) => Buffer.from(record.body).toString())).toEqual(["other", "later"]);
+});

@@ -33,6 +33,7 @@ import { headerText, SQS_HEADERS, textHeader } from "../message-record.ts";
 import { OUTAGE_MS_MAX, rideOutOutage } from "../outage.ts";
 import { invalidParameter, SqsError, toSqsError } from "../wire/errors.ts";
 import { placeIdOf } from "./receive.ts";
+import { redriveInPlace } from "./redrive-in-place.ts";
 
 const TASK_LABEL_PREFIX = "sqs:move:";
 /** Holds the id of the task that was last cancelled. It is apart from the task's label, which only the task writes. */
@@ -230,9 +231,10 @@ async function moveSome(
       skipped.push(...(await findAbandoned(call, call.storedName(name), ofQueue)));
       const group = ofQueue.filter((message) => !skipped.includes(message));
       if (group.length === 0) continue;
+      const toCopy = await redriveInPlace(call, call.storedName(name), group);
       await rideOutOutage(context, async () => {
         // A message that is being erased is only deleted, because its copy would outlast the erasure.
-        const copies = group.filter((message) => !isBeingErased(context.metadata.view, source, message)).map(toNewRecord);
+        const copies = toCopy.filter((message) => !isBeingErased(context.metadata.view, source, message)).map(toNewRecord);
         if (copies.length > 0) await call.sendCopies(call.storedName(name), copies);
       });
       const ack = group.map(({ receipt }) => receipt);

@@ -3,6 +3,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import { queuesOf } from "../definitions/directory.ts";
 import type { QueueContext } from "./context.ts";
+import { trimsSource } from "./trim-rule.ts";
 
 export type Readers = Pick<ClusterReaders, "progressIn">;
 
@@ -16,4 +17,12 @@ export async function isReadByOthers({ view, queueId }: QueueContext, readers: R
   const found = (await readers.progressIn(name)).readers;
   if (found.some(({ isUnreachable }) => !isUnreachable)) return true;
   return found.length > 0 ? "unknown" : false;
+}
+
+/**
+ * Whether anything might count a second copy of a job in the source. A source that the queue does not trim keeps its records for readers
+ * that the server may not know.
+ */
+export async function isSourceShared(context: QueueContext, readers: Readers): Promise<boolean> {
+  return !trimsSource(context) || (await isReadByOthers(context, readers, context.state.config.settings.source)) !== false;
 }

@@ -24,10 +24,8 @@ import type { SettlementStatus } from "../state/state.ts";
 export interface DeadLetterQueue {
   readonly id: number;
   /**
-   * Whether a redrive moves the jobs, by appending copies of them to the source. Another queue on the source would run those jobs
-   * twice. So this is true only if an SQS redrive policy asks for it, or if the queue trims its source and no other queue reads it.
-   * Groups and subscriptions do not count: they come and go, and whether a job keeps its reference must not depend on who happens to
-   * be reading.
+   * Whether a redrive may move the jobs, by appending copies of them to the source. That needs a source which the queue trims, and which no
+   * other queue reads. A redrive also asks for its other readers (`isSourceShared`), which is too slow for a lookup.
    */
   readonly allowsMoves: boolean;
 }
@@ -40,9 +38,9 @@ export async function findDeadLetterQueue(context: QueueContext, queues: OtherQu
   const { state, view } = context;
   const { source, deadLetters, labels } = state.config.settings;
   const readers = queuesOf(view, deadLetters);
-  const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
-  if (named !== undefined) return { id: named.streamId, allowsMoves: true };
   const allowsMoves = trimsSource(context) && queuesOf(view, source).length <= 1;
+  const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
+  if (named !== undefined) return { id: named.streamId, allowsMoves };
   for (const { streamId } of readers) {
     const info = (await queues.info(streamId, []))?.result;
     // A retention on the dead letters must not take the role away, or those that the reader has finished would be redriven.

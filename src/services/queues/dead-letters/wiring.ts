@@ -4,16 +4,20 @@
  * A call is a request that any node sends to the node that runs the queue (`core/calls.ts`). The string in its definition is its name
  * between nodes. That name is permanent, so it may differ from the name in the code.
  */
+import type { NewRecord } from "../../../engine/records/record.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { CallKinds, QueueRequests } from "../core/calls.ts";
 import type { OtherQueues, QueueContext, StreamOffsets } from "../core/context.ts";
 import type { Intake } from "../core/intake/intake.ts";
+import { isSourceShared, type Readers } from "../core/other-readers.ts";
 import { NEVER, type QueueTask, REVISIT_MS, withoutTimer } from "../core/task.ts";
 import type { DeadLetterOrder, Redriven } from "../definitions/queue-service.ts";
 import { DeadLetterAppender } from "./appender.ts";
 import { statusesOf, withdrawJobs } from "./dead-letter-queue.ts";
 import { DeadLetterMover } from "./mover.ts";
+import { PrivateJobs } from "./private-jobs.ts";
 import { DeadLetterReader } from "./reader.ts";
 import { DeadLetterActions, type FindSkipped } from "./redrive-and-purge.ts";
 import { DeadLetterStreamOptions } from "./stream-options.ts";
@@ -21,18 +25,20 @@ import { DeadLetterStreamOptions } from "./stream-options.ts";
 interface DeadLettersDeps {
   readonly metadata: Metadata;
   readonly queues: OtherQueues;
+  readonly readers: Readers;
   readonly log: Logger;
 }
 
 export type DeadLetters = ReturnType<typeof openDeadLetters>;
 
-export function openDeadLetters(context: QueueContext, { metadata, queues, log }: DeadLettersDeps, intake: Intake) {
+export function openDeadLetters(context: QueueContext, { metadata, queues, readers, log }: DeadLettersDeps, intake: Intake) {
   const streamOptions = new DeadLetterStreamOptions(context, metadata);
   const appender = new DeadLetterAppender(context, streamOptions, log);
   const reader = new DeadLetterReader(context, queues);
   const mover = new DeadLetterMover(context, queues);
-  const actions = new DeadLetterActions(context, { appender, mover, reader, streamOptions, queues, intake });
-  return { context, intake, appender, mover, reader, streamOptions, actions };
+  const actions = new DeadLetterActions(context, { appender, mover, reader, streamOptions, queues, readers, intake });
+  const privateJobs = new PrivateJobs(context, intake);
+  return { context, intake, readers, appender, mover, reader, streamOptions, actions, privateJobs };
 }
 
 /**
@@ -41,7 +47,10 @@ export function openDeadLetters(context: QueueContext, { metadata, queues, log }
  */
 export const appendDeadLetters: QueueTask<DeadLetters> = {
   // Record in the metadata where the dead letters go. That fails while the database is down, so `keepUp` tries again every 10 s.
-  start: ({ streamOptions }) => streamOptions.setInBackground(),
+  start({ streamOptions, privateJobs }) {
+    streamOptions.setInBackground();
+    privateJobs.passOverLeftovers();
+  },
   needs: ({ context }) => (context.state.entries.counts.dead > 0 ? "memory" : "nothing"),
   isRunning: ({ actions }) => actions.isBusy,
   stall: ({ appender }) => appender.failure,
@@ -95,6 +104,17 @@ export function defineDeadLetterCalls({ defineUrgent, defineChange, defineRead }
       }),
     ),
     redrive: defineChange("redriveAndSkip", redrive),
+    isSourceShared: defineRead(
+      "isSourceShared",
+      (queue, _: []) => queue.respondAfter(() => isSourceShared(queue.context, queue.deadLetters.readers)),
+      { since: 18 },
+    ),
+    sendPrivate: defineChange(
+      "sendPrivateJob",
+      (queue, [{ record }]: [{ readonly record: NewRecord }]) =>
+        queue.respondToChange<JobOrigin>(async (change) => change.complete(await queue.deadLetters.privateJobs.send(record, change))),
+      { since: 18 },
+    ),
     withholdAll: defineChange("withholdAllLetters", (queue, [requestId]: [string]) =>
       queue.withLookAhead("change", () => queue.deadLetters.actions.withholdAllLetters(requestId)),
     ),

@@ -14,6 +14,7 @@ import type { View } from "../../../metadata/state/view.ts";
 import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { deadLetterSenders, sourceOfQueue } from "./directory.ts";
+import { PRIVATE_SEGMENT_ID } from "./private-jobs.ts";
 import { fromDeadLetter, headerText, originOf } from "./record-headers.ts";
 
 /** A target may have 10,000 digests, so its matcher is built only once. */
@@ -22,6 +23,7 @@ const MATCHERS = new WeakMap<ErasureTarget, (key: Uint8Array) => boolean>();
 /** Whether the record is the dead letter of a job that a running erasure removes. Only a running erasure knows its keys. */
 export function isErasedLetter(view: View, letter: StoredRecord): boolean {
   const source = headerText(letter, DEAD_LETTER_HEADERS.source) ?? "";
+  if (headerText(letter, DEAD_LETTER_HEADERS.segment) === String(PRIVATE_SEGMENT_ID)) return isErasedPrivateJob(view, source, letter);
   if (isErasedFromSource(view, source, letter)) return true;
   const stream = view.streamByName(source);
   return stream !== null && stream.fork !== null && isErasedRecord(view, stream.streamId, fromDeadLetter(letter).record);
@@ -56,6 +58,14 @@ export function awaitsErasure(view: View, name: string): boolean {
     }
   }
   return false;
+}
+
+/** A private job has no offset in the source, so it is erased if it was made by the time of the request. */
+function isErasedPrivateJob(view: View, source: string, letter: StoredRecord): boolean {
+  const { timestampMs } = originOf(fromDeadLetter(letter));
+  const streams = streamsOf(view, source).flatMap(({ streamId }) => [...withAncestors(view, streamId, 0)]);
+  const erasures = streams.flatMap((stream) => erasuresReaching(view, stream));
+  return erasures.some(({ target, startedAtMs }) => target !== null && timestampMs <= startedAtMs && hasErasedKey(target, letter));
 }
 
 function isErasedFromSource(view: View, source: string, letter: StoredRecord): boolean {

@@ -1,18 +1,15 @@
 /**
- * Writes and reads the header that marks a record as the replacement in a rerun (`recovery/reruns.ts`). Pure.
+ * Reads the header that marks a record of the source as the replacement in a rerun. Only release 0.11.0 has appended such records. Pure.
  *
  * A queue skips a marked record unless it has committed that rerun. Programs copy headers from one job to another, and such a job must not
  * be skipped. So the mark names the id and the source of its own record, and a delivery, a lookup and a dead letter all leave it out.
- *
- * The replacement's id has the form of a moved job's id. Every client then shows the sender's id instead, and does not pass the
- * replacement's `deliverAt` on.
  */
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../../engine/records/record.ts";
 import { tryParseBoundedJson } from "../../../wire/bounded-json.ts";
-import { ADDRESSEE_HEADER, formatCopyId, RERUN_HEADER } from "../../../wire/jobs.ts";
+import { ADDRESSEE_HEADER, RERUN_HEADER } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
-import { headerText, textHeader } from "./record-headers.ts";
+import { headerText } from "./record-headers.ts";
 
 /** The header's value is this, as JSON. */
 export interface RerunMark {
@@ -26,16 +23,6 @@ export interface RerunMark {
   readonly atMs: number;
   /** That of the replacement's record, which has it from the dead job. */
   readonly eventTimeMs?: number | undefined;
-}
-
-/** `serial` is a whole number that keeps apart the ids of attempts that begin in the same millisecond. */
-export function newRerunMark(fields: Omit<RerunMark, "id">, serial: number): RerunMark {
-  const atMs = Math.floor(fields.atMs);
-  return { ...fields, atMs, id: formatCopyId(0, serial, atMs) };
-}
-
-export function headersOfMark(mark: RerunMark): RecordHeader[] {
-  return [textHeader(RERUN_HEADER, JSON.stringify(mark)), textHeader(MESSAGE_HEADERS.messageId, mark.id)];
 }
 
 /** Returns null if the record has no mark, or has one that was made for a record with another id. */

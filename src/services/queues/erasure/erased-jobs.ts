@@ -4,7 +4,7 @@
  * - `gaps`: the queue's source has been erased. A job that the queue has ingested is erased if its record is missing. The backlog needs no
  *   search, because the cursor passes over gaps.
  * - `copies`: the source receives dead letters, and still has those of erased jobs. Each is a job of this queue, in any state.
- * - `letters`: the queue's own streams of dead letters. An erased job there is dead, or has been redriven.
+ * - `letters`: the queue's own streams of dead letters and of private jobs. An erased job there is dead, or runs from that record.
  *
  * Nothing about the search is stored. The caller passes each step the progress that the previous one has returned, which stays valid if
  * the queue is unloaded or moves, because a response waits until the step's changes are durable.
@@ -135,8 +135,7 @@ export class ErasedJobs {
   /** A search of the dead letters includes the streams which the queue has used earlier. */
   async #planCopies({ kind, searchedTails }: Search): Promise<SearchProgress> {
     const { state, cluster } = this.context;
-    const hasHadDeadLetters = state.totals.lastBatch !== 0;
-    if (kind === "letters" && !hasHadDeadLetters) return { ranges: [], tails: [], hasMetCopy: false };
+    if (kind === "letters" && !state.hasHadLetters) return { ranges: [], tails: [], hasMetCopy: false };
     const { index } = this.deps.deadLetters.reader;
     const tails = [...(await (kind === "letters" ? index.readTails() : cluster.requireTails(state.config.settings.source)))];
     // A segment that has just been added needs its cursor.

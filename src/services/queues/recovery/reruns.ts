@@ -1,35 +1,31 @@
 /**
  * Replaces a dead job with a new one that starts with some of its steps. The steps of a job are named after its reference, so the order is:
  *
- * 1. Append the replacement to the source, with a header that marks it as one (`definitions/rerun-mark.ts`).
+ * 1. Append the replacement to the queue's private jobs (`dead-letters/private-jobs.ts`). The source does not change, because its other
+ *    readers would count the job twice.
  * 2. Copy the kept steps to it.
- * 3. Commit: one write of the state discards the dead letter, and links the dead job to the replacement (`RerunLinks`).
+ * 3. Commit: one write of the state discards the dead letter, starts the replacement, and links the dead job to it (`RerunLinks`).
  *
  * Invariants:
- * - Only a replacement with a link runs. The queue skips the record of any other (`core/intake/replacements.ts`), so a crash before the
- *   commit leaves just the dead job, and another queue on the same source runs nothing. While the rerun is in progress, its record may
- *   get an entry, which is withheld until the rerun ends, and is removed if it has failed.
+ * - Only a replacement with a link runs, so a crash before the commit leaves just the dead job.
  * - The dead job's steps are locked from the first read until the commit. So a signal is either copied, or follows the link.
  */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
-import type { Random } from "../../../lib/random.ts";
 import { requireFeature } from "../../../metadata/commands/features.ts";
-import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { formatRef, isSameOrigin, type JobOrigin, refPrefixOf } from "../../../wire/jobs.ts";
-import { streamsOf } from "../../cluster/units.ts";
 import type { Effects } from "../../coordination/tracked-change.ts";
 import { adviceForMoreRoom } from "../core/capacity.ts";
 import { jobAtPosition, jobOfDeadLetter } from "../core/endings/ending-job.ts";
 import { endJobs } from "../core/endings/endings.ts";
-import type { Intake } from "../core/intake/intake.ts";
-import { reconsiderId } from "../core/intake/unfinished-id.ts";
+import type { PrivateJob } from "../dead-letters/private-jobs.ts";
 import { isListed } from "../dead-letters/reader.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
 import { isErasedLetter, isErasedRecord } from "../definitions/erased-letters.ts";
 import type { PreviewOptions, RerunPreview, RerunRequest, RerunStep } from "../definitions/queue-service.ts";
 import { firstOriginOf, originOf, parentOf } from "../definitions/record-headers.ts";
-import { newRerunMark } from "../definitions/rerun-mark.ts";
 import { throwIfLost } from "../jobs/job-survival.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
 import type { JobStreamsContext } from "../results/storage/job-streams.ts";
@@ -45,8 +41,7 @@ import { toReplacement } from "./replacement-record.ts";
 import { StepCopier } from "./step-copier.ts";
 
 export interface RerunsDeps {
-  readonly random: Random;
-  readonly intake: Intake;
+  readonly metadata: Metadata;
   readonly jobs: Jobs;
   readonly deadLetters: DeadLetters;
   readonly streams: StepStreams;
@@ -68,17 +63,11 @@ interface DeadJob extends Found {
 
 interface AppendedRerun {
   readonly keptCount: number;
-  /** The id of the replacement's record. */
-  readonly id: string;
-  readonly replacement: JobOrigin;
-  readonly appended: NewRecord;
+  readonly replacement: PrivateJob;
   readonly request: RerunRequest;
 }
 
 export class Reruns {
-  /** Whether the state has been told to withhold uncommitted replacements. A queue without reruns is spared that test. */
-  #hasRegisteredFilter = false;
-
   constructor(
     private readonly context: JobStreamsContext,
     private readonly deps: RerunsDeps,
@@ -86,8 +75,10 @@ export class Reruns {
 
   /** Finishes what the reruns of an earlier coordinator have left undone. */
   start(): void {
-    const { state, inBackground } = this.context;
-    this.#settleUncommitted(null);
+    const { state, nowMs, inBackground } = this.context;
+    const uncommitted = state.reruns.takeUncommitted().filter((position) => state.hasJobAt(position));
+    // No client knows these jobs, and this cause gives them neither an outcome nor a record among the finished jobs.
+    for (const position of uncommitted) endJobs(state, [jobAtPosition(state, position)], "discarded", nowMs());
     for (const row of state.reruns.all()) if (row.isInDeadLetterQueue) inBackground(this.#withdrawLetter(row));
   }
 
@@ -118,8 +109,8 @@ export class Reruns {
   }
 
   async #replace(origin: JobOrigin, request: RerunRequest, effects: Effects): Promise<void> {
-    const { state, queue, queueId, nowMs } = this.context;
-    const { streams, random } = this.deps;
+    const { state, nowMs } = this.context;
+    const { streams, deadLetters, metadata } = this.deps;
     const { first } = await this.#findDead(origin);
     const stream = streams.nameOf(first);
     await streams.withLock(stream, async () => {
@@ -127,32 +118,27 @@ export class Reruns {
       const dead = await this.#findDead(origin);
       const { offsets, hasOpenCall, compensation } = await this.#plan(dead, request.from, { ...request, hasEdit: request.edit !== null });
       if (compensation !== null && request.isForced !== true) throw refusalOf(compensation);
-      const serial = Math.floor(random.fraction() * Number.MAX_SAFE_INTEGER);
-      const mark = newRerunMark({ source: state.config.settings.source, queue, queueId, atMs: nowMs() }, serial);
-      const { id } = mark;
-      this.#open(id);
-      let replacement: JobOrigin | null = null;
-      try {
-        // An erasure may have begun while the steps were read.
-        this.#requireNotErased(dead.streamId, dead.record);
-        const appended = toReplacement(dead.job.record, mark, request.edit);
-        replacement = await this.#append(appended);
-        await new StepCopier(this.context, streams).copy(stream, offsets, replacement);
-        await this.#commit(dead, { id, replacement, appended, request, keptCount: offsets.length }, effects);
-        if (hasOpenCall) this.deps.parents.trackKeptCalls(replacement);
-      } catch (error) {
-        if (replacement !== null && state.reruns.findByReplacement(replacement) === undefined) state.stepCleanups.add(replacement, nowMs());
-        // Whatever has become of an append, the job is still dead, and the request can be repeated.
-        throw isPicoError(error, "unknown_outcome") ? unavailable(`the job was not rerun: ${error.message}`) : error;
-      } finally {
-        this.#close(id, null);
-      }
+      const toRecord = (replacement: JobOrigin): NewRecord => toReplacement(dead.job.record, replacement, request.edit);
+      await deadLetters.privateJobs.add(toRecord, async (replacement) => {
+        try {
+          // An erasure that began before the replacement was made may not find it, so the view must show every such erasure.
+          await refreshView(metadata);
+          this.#requireNotErased(dead.streamId, dead.record);
+          await new StepCopier(this.context, streams).copy(stream, offsets, replacement.origin);
+          await this.#commit(dead, { replacement, request, keptCount: offsets.length }, effects);
+          if (hasOpenCall) this.deps.parents.trackKeptCalls(replacement.origin);
+        } catch (error) {
+          if (state.reruns.findByReplacement(replacement.origin) === undefined) state.stepCleanups.add(replacement.origin, nowMs());
+          // Whatever has become of an append of steps, the job is still dead, and the request can be repeated.
+          throw isPicoError(error, "unknown_outcome") ? unavailable(`the job was not rerun: ${error.message}`) : error;
+        }
+      });
     });
   }
 
   /** Throws unless the job is dead, and the queue can replace it. */
   async #findDead(origin: JobOrigin): Promise<DeadJob> {
-    const { state, view, queue } = this.context;
+    const { state, queue } = this.context;
     const { jobs, deadLetters } = this.deps;
     await deadLetters.appender.catchUp();
     const found = await jobs.findJobOrCopy(origin);
@@ -164,10 +150,6 @@ export class Reruns {
     }
     if (!isListed(await deadLetters.reader.statusOf(found))) throw this.#notDead(origin);
     this.#requireNotErased(found.streamId, record);
-    if (streamsOf(view, state.config.settings.source).some(({ settings }) => isCompacted(settings))) {
-      const problem = "the queue's source is compacted, so a rerun would remove any later record with the job's key";
-      throw cannotRerun(`${problem}; redrive the job, or send a new one`);
-    }
     // The links of waiting replacements cannot be forgotten, so their number needs a limit.
     if (state.reruns.size >= state.sleepersMax + 2 * SETTLED_RERUNS_MAX && this.#waitingCount >= state.sleepersMax) {
       const problem = `the queue has its limit of ${state.sleepersMax} reruns that have not ended`;
@@ -208,29 +190,21 @@ export class Reruns {
     return { ...kept, finalFailures: final, compensation: findForgottenCompensation(steps, abandonedCalls, from, kept) };
   }
 
-  async #append(record: NewRecord): Promise<JobOrigin> {
-    const { state, cluster } = this.context;
-    const { source, deadLetters } = state.config.settings;
-    const sent = await cluster.appendCopies(source, deadLetters, [record], null);
-    return { segmentId: sent.segmentId ?? 0, offset: sent.offset, timestampMs: sent.timestampMs };
-  }
-
-  async #commit(dead: DeadJob, { id, replacement, appended, request, keptCount }: AppendedRerun, effects: Effects): Promise<void> {
+  async #commit(dead: DeadJob, { replacement, request, keptCount }: AppendedRerun, effects: Effects): Promise<void> {
     const { state, queue, nowMs } = this.context;
     const { streamId, offset, record, job, first } = dead;
     const current = originOf(job);
     const parent = parentOf(job.record);
-    // The replacement may be in a partition that the queue has not seen yet.
-    if (state.sourceIdOf(replacement.segmentId) === undefined) await this.deps.jobs.findLatest(replacement);
-    const isReplaced = await this.deps.deadLetters.actions.replaceOne(streamId, record, ({ hasDeadLetterQueue }) => {
-      this.deps.intake.followView();
-      if (state.hasLeftSource(replacement)) throw unavailable("a purge or a trim has removed the job's replacement during its rerun");
+    const { actions, privateJobs } = this.deps.deadLetters;
+    const isReplaced = await actions.replaceOne(streamId, record, ({ hasDeadLetterQueue }) => {
+      privateJobs.requireStartable(replacement);
       effects.noteStateChange();
       // The sender's id stays taken, so that a repeat of the send is still a duplicate, and leads to the replacement.
       endJobs(state, [{ ...jobOfDeadLetter(queue, record), keepsId: true }], "cancelled", nowMs());
       state.reruns.set({
         replaced: isSameOrigin(first, current) ? [first] : [first, current],
-        replacement,
+        replacement: replacement.origin,
+        storedAt: { streamId: replacement.streamId, offset: replacement.offset },
         digest: digestOf(request),
         letter: { streamId, offset },
         keptCount,
@@ -238,37 +212,9 @@ export class Reruns {
         ...(hasDeadLetterQueue && { isInDeadLetterQueue: true }),
         ...(request.edit !== null && { isEdited: true }),
       });
-      reconsiderId(this.context, replacement, appended);
-      this.#close(id, replacement);
+      privateJobs.start(replacement);
     });
     if (!isReplaced) throw this.#notDead(current);
-  }
-
-  #open(id: string): void {
-    const { reruns, entries } = this.context.state;
-    if (!this.#hasRegisteredFilter) entries.withholdIf((entry) => reruns.isUncommitted(entry));
-    this.#hasRegisteredFilter = true;
-    reruns.open(id);
-  }
-
-  /** `committed` is the replacement, or null if the rerun has failed. A second call does nothing. */
-  #close(id: string, committed: JobOrigin | null): void {
-    this.context.state.reruns.close(id);
-    this.#settleUncommitted(committed);
-  }
-
-  /** Releases the entry of the committed replacement, and removes the other jobs whose reruns are over. */
-  #settleUncommitted(committed: JobOrigin | null): void {
-    const { state, nowMs } = this.context;
-    for (const { streamId, offset } of state.reruns.takeClosed()) {
-      const entry = state.entries.find(streamId, offset);
-      if (committed?.offset === offset && committed.segmentId === state.segmentIdOf(streamId)) {
-        if (entry !== undefined) state.entries.reconsider(entry);
-      } else if (entry !== undefined || state.deferred.find(streamId, offset) !== undefined) {
-        // No client knows this job, and this cause gives it neither an outcome nor a record among the finished jobs.
-        endJobs(state, [jobAtPosition(state, { streamId, offset })], "discarded", nowMs());
-      }
-    }
   }
 
   /** Takes the dead letter out of the dead-letter queue. That follows the commit, so that a crash cannot leave the job in neither queue. */

@@ -1,6 +1,6 @@
 /**
  * Repairs reruns (`recovery/reruns.ts`) after a restore. The backup may have a rerun's commit in the queue's state, and lack its
- * replacement in the source.
+ * replacement, or the whole stream of private jobs.
  *
  * The dead letter is still there, because a backup copies trims first. So the replacement is made again from it, and takes over the steps
  * and the reference of the lost one. If the rerun had a new body, or the steps cannot be taken over, it becomes a dead letter that says so.
@@ -8,6 +8,7 @@
  * The backup also lacks any stream that was created for large kept steps. Such a replacement becomes a dead letter too.
  */
 import { isPicoError } from "../../../lib/errors.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
 import { breakSince, mayHaveLostRecords } from "../../coordination/history-break.ts";
@@ -15,9 +16,10 @@ import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { jobAtPosition, jobOfEntry } from "../core/endings/ending-job.ts";
 import { endJobs } from "../core/endings/endings.ts";
 import { isOutcomeUnknown } from "../dead-letters/move-copies.ts";
+import { appendPrivateJob, openPrivateStream } from "../dead-letters/private-jobs.ts";
+import { privateOrigin } from "../definitions/private-jobs.ts";
 import { queueOfStream } from "../definitions/queue-service.ts";
 import { fromDeadLetter, originOf } from "../definitions/record-headers.ts";
-import { newRerunMark } from "../definitions/rerun-mark.ts";
 import { stepStreamName } from "../definitions/step-stream-names.ts";
 import { toReplacement } from "../recovery/replacement-record.ts";
 import { hasFewerRecords, hasJobStream, renameInlineStream } from "../results/storage/packs/loaded-streams.ts";
@@ -30,45 +32,67 @@ import { type Rewinds, readSurvivingRecords } from "./move-repair.ts";
 const BODY_LOST = "a restore has lost the new body of this job's rerun; rerun it again with that body";
 const STEPS_LOST = "a restore has separated this job's rerun from its steps, so a redrive would run them all again";
 
-/** Returns the reruns whose replacements have yet to end, with the positions of those in the source. */
+interface Appended {
+  readonly replacement: JobOrigin;
+  readonly storedAt: Position;
+}
+
+/** Returns the reruns whose replacements have yet to end, with the positions of those. */
 export function unsettledReruns(state: QueueState): (Position & { readonly row: RerunRow })[] {
   return [...state.reruns.all()].flatMap((row) => {
-    const { segmentId, offset, timestampMs } = row.replacement;
-    const streamId = state.sourceIdOf(segmentId);
-    if (streamId === undefined || state.hasLeftSource(row.replacement) || state.reruns.find(row.replacement) !== undefined) return [];
+    const position = state.firstPositionOf(row.replacement);
+    if (position === null || state.hasLeftSource(row.replacement) || state.reruns.find(row.replacement) !== undefined) return [];
     // An older replacement was in an earlier source of the same name.
-    return timestampMs < (state.lookups.createdAtMsOf(streamId) ?? 0) ? [] : [{ streamId, offset, row }];
+    const isOfEarlierSource =
+      row.storedAt === undefined && row.replacement.timestampMs < (state.lookups.createdAtMsOf(position.streamId) ?? 0);
+    return isOfEarlierSource ? [] : [{ ...position, row }];
   });
 }
 
-/** Call it before the jobs at the lost offsets end as lost. The caller must store the change. Until then, a repeat is harmless. */
-export async function repairReruns(deps: RestoreCheckDeps, loaded: LoadedState, rewinds: Rewinds, nowMs: number): Promise<void> {
+/**
+ * Call it before the jobs at the lost offsets end as lost. The caller must store the change. Until then, a repeat is harmless. Returns the
+ * position of the last replacement that it has appended, up to which the queue must read its private jobs, or null.
+ */
+export async function repairReruns(deps: RestoreCheckDeps, loaded: LoadedState, rewinds: Rewinds, nowMs: number): Promise<Position | null> {
   const { log, state } = loaded;
   const isLost = ({ streamId, offset }: Position): boolean => offset >= (rewinds.get(streamId) ?? Number.POSITIVE_INFINITY);
   const { view, registration } = deps.metadata;
+  // Nothing deletes the stream of private jobs while its queue exists.
+  const isReplacementLost = (position: Position): boolean =>
+    isLost(position) || (!state.isSource(position.streamId) && liveEntry(view, position.streamId) === null);
   if (mayHaveLostRecords(breakSince(view, registration, log.lastWrittenAtMs))) {
     for (const { row, ...position } of unsettledReruns(state).filter((rerun) => lacksKeptSteps(deps, loaded, rerun.row))) {
       // The queue acts on this error when it ingests the replacement, which it may have done already.
       state.reruns.set({ ...row, error: STEPS_LOST });
-      const entry = isLost(position) ? undefined : state.entries.find(position.streamId, position.offset);
+      const entry = isReplacementLost(position) ? undefined : state.entries.find(position.streamId, position.offset);
       if (entry !== undefined) endJobs(state, [{ ...jobOfEntry(state, entry), error: STEPS_LOST }], "invalid", nowMs);
     }
   }
-  if (rewinds.size === 0) return;
   // Another dead letter will get the offset of a lost one, and must not be withdrawn in its place.
   for (const { isInDeadLetterQueue, ...row } of state.reruns.all()) if (isInDeadLetterQueue && isLost(row.letter)) state.reruns.set(row);
   const counts = { appended: 0, lost: 0 };
-  for (const { row, ...position } of unsettledReruns(state).filter(isLost)) {
-    const replacement = await appendAgain(deps, loaded, row, nowMs);
-    counts[replacement === null ? "lost" : "appended"] += 1;
-    if (replacement === null) continue;
+  let last: Position | null = null;
+  for (const { row, ...position } of unsettledReruns(state).filter(isReplacementLost)) {
+    const appended = await appendAgain(deps, loaded, row, nowMs);
+    counts[appended === null ? "lost" : "appended"] += 1;
+    if (appended === null) continue;
+    const { replacement, storedAt } = appended;
+    last = storedAt;
     const error = takeOverSteps(deps, loaded, row.replacement, replacement) ? row.isEdited && BODY_LOST : STEPS_LOST;
     // The job goes on, so its lost record must not count as a lost job.
     endJobs(state, [{ ...jobAtPosition(state, position), keepsId: true }], "discarded", nowMs);
     const { isInDeadLetterQueue, ...inherited } = row;
-    state.reruns.set({ ...inherited, replaced: [row.replacement], replacement, digest: "", ...(error !== undefined && { error }) });
+    state.reruns.set({
+      ...inherited,
+      replaced: [row.replacement],
+      replacement,
+      storedAt,
+      digest: "",
+      ...(error !== undefined && { error }),
+    });
   }
-  if (counts.appended + counts.lost > 0) deps.log.warn("a queue's source has lost the jobs of reruns", { reader: log.name, ...counts });
+  if (counts.appended + counts.lost > 0) deps.log.warn("a queue has lost the jobs of reruns", { reader: log.name, ...counts });
+  return last;
 }
 
 /** A replacement that already has an error has been dealt with by an earlier repair. */
@@ -77,16 +101,17 @@ function lacksKeptSteps({ metadata }: RestoreCheckDeps, { log, state }: LoadedSt
   return hasFewerRecords(metadata.view, state, stepStreamName(log.streamId, replacement), keptCount);
 }
 
-/** Returns null if the dead letter is lost too, or if the source rejects the record for good. A temporary failure throws. */
-async function appendAgain(deps: RestoreCheckDeps, { log, state }: LoadedState, row: RerunRow, nowMs: number): Promise<JobOrigin | null> {
+/** Returns null if the dead letter is lost too, or if the stream rejects the record for good. A temporary failure throws. */
+async function appendAgain(deps: RestoreCheckDeps, { log, state }: LoadedState, row: RerunRow, nowMs: number): Promise<Appended | null> {
   const [letter] = await readSurvivingRecords(deps, row.letter.streamId, [row.letter.offset]);
   const dead = letter === undefined ? null : fromDeadLetter(letter);
   if (dead === null || !state.reruns.predecessorsOf(row.replacement).some((job) => isSameOrigin(job, originOf(dead)))) return null;
-  const { source, deadLetters } = state.config.settings;
-  const mark = newRerunMark({ source, queue: queueOfStream(log.name), queueId: log.streamId, atMs: nowMs }, row.letter.offset);
+  const sender = { queue: queueOfStream(log.name), queueId: log.streamId, source: state.config.settings.source };
   try {
-    const sent = await deps.cluster.appendCopies(source, deadLetters, [toReplacement(dead.record, mark, null)], null);
-    return { segmentId: sent.segmentId ?? 0, offset: sent.offset, timestampMs: sent.timestampMs };
+    const { streamId, offset: tail } = await openPrivateStream(deps.cluster, log.streamId);
+    const replacement = privateOrigin(Math.max(tail, state.reruns.nextSerial), nowMs);
+    const offset = await appendPrivateJob(deps.cluster, sender, toReplacement(dead.record, replacement, null), replacement);
+    return { replacement, storedAt: { streamId, offset } };
   } catch (error) {
     if (!isPicoError(error) || isOutcomeUnknown(error) || [429, 503].includes(toRejection(error).status)) throw error;
     return null;

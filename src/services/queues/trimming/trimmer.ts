@@ -24,6 +24,7 @@ import { awaitsErasure } from "../definitions/erased-letters.ts";
 import { queueStreamName } from "../definitions/queue-service.ts";
 import type { Cursor } from "../state/format/cursors.ts";
 import { GracePeriod } from "./grace-period.ts";
+import { findUntrimmedPrivateStream, trimPrivateJobs } from "./private-trim.ts";
 import { changeOfLags, lagsOf, type ReaderLag } from "./reader-lag-format.ts";
 import { isOverdue, isVoid } from "./reader-lag-rules.ts";
 import { type ThinningDeps, ThinningRequests } from "./thinning-requests.ts";
@@ -42,6 +43,7 @@ export type TrimmerDeps = TrimPointDeps & ThinningDeps;
 /** Whether a stream that the queue trims still has records below its cursor. It is cheap, and does not check that they are settled. */
 export function mayNeedTrim(context: QueueContext): boolean {
   const { state, view } = context;
+  if (findUntrimmedPrivateStream(context) !== null) return true;
   if (!state.config.settings.trim) return false;
   const hasPassedRecords = (wanted: Cursor["kind"]): boolean =>
     state.cursors
@@ -190,6 +192,7 @@ export class Trimmer {
     }
     this.#lags = newLags;
     await this.#storeLastingLags(nowMs);
+    await trimPrivateJobs(context, ownNeeds);
   }
 
   /**

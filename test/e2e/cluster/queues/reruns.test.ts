@@ -46,7 +46,6 @@ describeOnPostgres("on two nodes", (server) => {
     await using folder = await makeTemporaryFolder();
     await using cluster = await startCluster(server().url(await server().makeDatabase()), folder.path);
     const [first, second] = cluster.portsFrom(1).map((port) => `http://127.0.0.1:${port}`);
-    // The source is on the node that survives, so the copies of the interrupted reruns are stored.
     await new PicoClient({ url: second }).stream("/imports").create();
     const queue = new PicoClient({ url: first }).queue("imports");
     await queue.create();

@@ -12,7 +12,7 @@ import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { bodiesOf } from "../queue-requests.ts";
 
-const SETTINGS = { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" }, deduplicationMs: 0 };
+const SETTINGS = { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" }, deduplicationMs: 0, trim: true };
 const BODIES = ["a", "b", "c"];
 /** The keys in `BODIES` do not all fall into one of this many partitions. */
 const PARTITIONS = 3;

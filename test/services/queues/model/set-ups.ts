@@ -93,7 +93,11 @@ export async function createQueue(session, name) {
   const fair = setUp.fair === "on" && name !== "twin" ? true : undefined;
   const queue = world.addQueue(name, await api.call("PUT", "", { ...SETTINGS, finishedJobs, fair, ...settingsOf(setUp, name) }));
   if (name !== "jobs") return;
-  if (setUp.retention) succeeded("configure", await node.request("PATCH", "/_streams/jobs", { retentionMs: RETENTION_MS }));
+  if (setUp.retention) {
+    succeeded("configure", await node.request("PATCH", "/_streams/jobs", { retentionMs: RETENTION_MS }));
+    queue.settings = { ...queue.settings, trim: settingsOf(setUp, name).trim === true };
+    world.streams.get("/jobs").isLeftToRetention = !queue.settings.trim;
+  }
   if (setUp.letters === "policy") {
     const RedrivePolicy = JSON.stringify({ deadLetterTargetArn: session.api("letters").arn, maxReceiveCount: SETTINGS.attemptsMax });
     await api.sqs("SetQueueAttributes", { Attributes: { RedrivePolicy } });

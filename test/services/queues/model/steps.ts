@@ -208,6 +208,7 @@ export const STEPS = {
   async set(session, { api, queue }, { settings }) {
     await session.send(() => api.call("PATCH", "", settings));
     queue.configure(settings);
+    if (settings.trim === true) session.world.streams.get(queue.settings.source).isLeftToRetention = false;
     session.world.watch(queue.settings.deadLetters);
   },
 

@@ -109,6 +109,7 @@ export class World {
 
   #checkNotNeeded(record) {
     this.#removedByQueues.push(record);
+    if (record.stream.isLeftToRetention) fail("a default trim yields to a retention", `${record.stream.name} has lost ${record.body}`);
     if (record.stream.name === "/jobs" && this.group?.mustKeep(record))
       fail("a trim waits for a consumer group", `/jobs has lost ${record.body}`);
     for (const queue of this.queues.values()) {

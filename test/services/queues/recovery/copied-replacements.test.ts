@@ -1,8 +1,9 @@
-/** A job that is sent with the id or the headers of a rerun's replacement is never lost. */
+/** A job that is sent with the id or the headers of a rerun's replacement is never lost. Release 0.11.0 kept replacements in the source. */
 import { expect, test } from "bun:test";
+import { withoutRerunHeader } from "../../../../src/cli/copy/append/as-jobs.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { replacementOf } from "../../../../src/services/queues/core/intake/replacements.ts";
-import { headersOfMark, newRerunMark } from "../../../../src/services/queues/definitions/rerun-mark.ts";
+import { textHeader } from "../../../../src/services/queues/definitions/record-headers.ts";
 import { RerunLinks } from "../../../../src/services/queues/state/deduplication/rerun-links.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -19,9 +20,18 @@ async function afterRerun(cluster: PayloadCluster, options: object = {}) {
   return { queue, other, ref, client: new PicoClient({ url: queue.node.url }) };
 }
 
-async function storedReplacement(queue: JobRequests) {
-  const { headers, body } = (await queue.node.records(queue.source)).at(-1);
-  return { headers, body };
+function headersOfMark(queueId: number, atMs: number, source = "/jobs") {
+  const id = `moved-0-7-${atMs}`;
+  return [
+    { name: "pico-rerun", value: JSON.stringify({ source, queue: "jobs", queueId, atMs, id }) },
+    { name: "pico-message-id", value: id },
+  ];
+}
+
+/** Returns the record that a rerun of release 0.11.0 would append to the source now. */
+function storedReplacement({ node, cluster, source }: JobRequests) {
+  const queueId = node.core.metadata.view.streamByName("queue jobs")?.streamId ?? 0;
+  return { headers: headersOfMark(queueId, Math.floor(cluster.clock.nowMs()), source), body: "fixed" };
 }
 
 test.each(["order-1", null])("a handler sees the sender's id %p, also after a second rerun", async (id) => {
@@ -63,7 +73,7 @@ test.each([
   const records = {
     "a delivery": await queue.receiveOne(),
     "a lookup": await queue.job(ref),
-    "the source": await storedReplacement(queue),
+    "the source": storedReplacement(queue),
   };
   await queues[to].sendAll([{ body: "copy", headers: records[from].headers }]);
   expect((await queues[to].call("GET", "/messages")).messages).toMatchObject([{ body: "copy" }]);
@@ -76,15 +86,15 @@ test.each([
 ])("a copy in the same source runs if it %s", async (_, header) => {
   await using cluster = new PayloadCluster();
   const { queue } = await afterRerun(cluster);
-  await queue.sendAll([{ body: "copy", headers: [...(await storedReplacement(queue)).headers, header] }]);
+  await queue.sendAll([{ body: "copy", headers: [...storedReplacement(queue).headers, header] }]);
   expect(await queue.receive()).toMatchObject([{ body: "fixed" }, { body: "copy" }]);
 });
 
 test("a copy in the same source is an ordinary job if it comes from Kafka", () => {
-  const mark = newRerunMark({ source: "/jobs", queue: "jobs", queueId: 1, atMs: 0 }, 7);
+  const headers = headersOfMark(1, 0).map(({ name, value }) => textHeader(name, value));
   const state = { reruns: new RerunLinks(() => false), config: { settings: { source: "/jobs" } }, segmentIdOf: () => null };
   const classify = (fields: object) =>
-    replacementOf({ state, queue: "jobs", queueId: 1 }, 2, { offset: 0, timestampMs: 0, headers: headersOfMark(mark), ...fields });
+    replacementOf({ state, queue: "jobs", queueId: 1 }, 2, { offset: 0, timestampMs: 0, headers, ...fields });
   expect([classify({}), classify({ eventTimeMs: 0 })]).toEqual([{ status: "skipped" }, null]);
 });
 
@@ -92,8 +102,9 @@ test("a replacement that is replayed into its own source becomes a dead letter, 
   await using cluster = new PayloadCluster();
   const { queue } = await afterRerun(cluster);
   await queue.ackAll();
+  const replacement = storedReplacement(queue);
   await cluster.clock.advance(11 * 60_000);
-  await queue.sendAll([await storedReplacement(queue)]);
+  await queue.sendAll([replacement]);
   expect(await queue.receive()).toEqual([]);
   expect(await queue.dead()).toMatchObject([{ body: "fixed", error: expect.stringContaining("redrive it") }]);
   await queue.call("POST", "/redrive");
@@ -106,8 +117,17 @@ test("a queue that is deleted and created again runs the replacement, as it runs
   await node.create("/orders");
   const queue = new JobRequests(cluster, node, "jobs", "/orders");
   await queue.call("PUT", "", { ...SETTINGS, source: queue.source });
-  const ref = await rerun(queue, (await deadJob(queue)).ref);
+  await queue.sendAll([storedReplacement(queue)]);
   expect((await queue.fetch("DELETE", "")).ok).toBe(true);
   await queue.call("PUT", "", { ...SETTINGS, source: queue.source });
-  expect(await queue.refsReceived()).toContain(ref);
+  expect(await queue.receive()).toMatchObject([{ body: "fixed" }]);
+});
+
+test("a replacement without a commit is skipped, unless pico copy brings it back", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  await queue.sendAll([storedReplacement(queue)]);
+  expect(await queue.receive()).toEqual([]);
+  await queue.sendAll([withoutRerunHeader(storedReplacement(queue))]);
+  expect(await queue.receive()).toMatchObject([{ body: "fixed" }]);
 });

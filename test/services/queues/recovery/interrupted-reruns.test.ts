@@ -32,7 +32,7 @@ test.each([
   ["crashes", "has not read"],
   ["fails", "has read"],
   ["fails", "has not read"],
-])("a rerun that %s before its commit leaves only the dead job, if the queue %s the replacement", async (fault, reading) => {
+])("a rerun that %s before its commit leaves only the dead job, if the queue %s its source meanwhile", async (fault, reading) => {
   await using cluster = new PayloadCluster();
   let queue = await JobRequests.create(cluster, { ...SETTINGS, finishedJobs: "/finished" });
   const { ref } = await deadJob(queue, [step("a"), step("b")]);
@@ -40,7 +40,7 @@ test.each([
   const response = queue.fetch("POST", `/messages/${ref}/rerun`, { from: "b" });
   await pause.reached;
   if (reading === "has read") {
-    // The lease of a later job makes the queue store the replacement's entry too.
+    // The lease of a later job makes the queue store its cursor among the private jobs too.
     const later = await queue.post();
     expect(await queue.refsReceived()).toEqual([later]);
     expect((await queue.call("GET", "/messages")).messages).toEqual([]);
@@ -57,7 +57,7 @@ test.each([
   expect([await queue.refsReceived(), await recordsOf(queue, replacement)]).toEqual([[replacement], ["step a"]]);
 });
 
-test("a replacement that was read during its rerun is delivered after the commit, with a signal that came meanwhile", async () => {
+test("a replacement is delivered only after the commit, with a signal that came meanwhile", async () => {
   await using cluster = new PayloadCluster();
   let queue = await JobRequests.create(cluster, SETTINGS);
   const { ref } = await deadJob(queue, [step("a"), step("b")]);
@@ -74,7 +74,7 @@ test("a replacement that was read during its rerun is delivered after the commit
 
 test.each([
   ["a retry", "/messages/{ref}/retry", { ready: 1, dead: 0 }],
-  ["a purge", "/purge", { ready: 0, dead: 1 }],
+  ["a purge of the dead letters", "/purge", { ready: 0, dead: 0 }],
 ])("%s during a rerun wins", async (_, path, counts) => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
@@ -82,14 +82,14 @@ test.each([
   using pause = pauseBeforeCommit();
   const response = queue.fetch("POST", `/messages/${ref}/rerun`, {});
   await pause.reached;
-  await queue.call("POST", path.replace("{ref}", ref));
+  await queue.call("POST", path.replace("{ref}", ref), path === "/purge" ? { dead: true } : undefined);
   pause.resume();
   expect((await response).ok).toBe(false);
   expect(await queue.describe()).toMatchObject(counts);
   expect(await queue.refsReceived()).toEqual(counts.ready === 1 ? [ref] : []);
 });
 
-test.each(["commits", "fails"])("a rerun that %s while its replacement is deferred behind a paused key", async (outcome) => {
+test.each(["commits", "fails"])("a rerun that %s while its key is paused", async (outcome) => {
   using _limit = spyOn(IntakeLimits.prototype, "entriesPerKeyMax").mockReturnValue(2);
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { ...SETTINGS, keyRateMax: 1000 });
@@ -155,7 +155,7 @@ test("a replacement keeps the sender's id when a redrive moves it out of a dead-
   expect((await queue.receiveOne()).headers).toContainEqual({ name: "pico-first-message-id", value: "order-1" });
 });
 
-test("a job that has died of an invalid header is rerun, although the queue reads the replacement before the commit", async () => {
+test("a job that has died of an invalid header is rerun, and does not die of it again", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   await queue.sendAll([{ body: "a", headers: [{ name: "pico-attempts-max", value: "many" }] }]);

@@ -1,6 +1,5 @@
 /** What a rerun keeps, and how the old reference leads to the new job. */
 import { expect, test } from "bun:test";
-import { withoutRerunHeader } from "../../../../src/cli/copy/append/as-jobs.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { TICK_HEADERS } from "../../../../src/wire/queue-settings.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -196,32 +195,16 @@ test.each([
   expect((await queue.call("GET", `/messages/${ref}/steps`)).steps.map((kept) => kept.value)).toEqual([value, value]);
 });
 
-test("a closed source leaves the job dead", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster, SETTINGS);
-  const { ref } = await deadJob(queue);
-  await fetch(queue.node.url + queue.source, { method: "POST", headers: { "pico-closed": "true" } });
-  expect(await queue.errorOf("POST", `/messages/${ref}/rerun`, {})).toMatch(/^409 .*closed/);
-  expect(await queue.fates(ref)).toEqual(["dead"]);
-});
-
-test("a purged replacement runs if pico copy brings it back", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster, SETTINGS);
-  await rerun(queue, (await deadJob(queue)).ref, { body: "fixed" });
-  const { headers, body } = (await queue.node.records(queue.source)).at(-1);
-  await queue.call("POST", "/purge");
-  await queue.sendAll([withoutRerunHeader({ headers, body })]);
-  expect((await queue.receive()).map((job) => job.body)).toEqual(["fixed"]);
-});
-
-test("a compacted source refuses a rerun, which would remove a later record of the key", async () => {
+test("a rerun removes no later record of its key from a compacted source, and works once that is closed", async () => {
   await using cluster = new PayloadCluster();
   const queue = new JobRequests(cluster, await cluster.start());
   await queue.node.create(queue.source, { "pico-compact": "true" });
   await queue.call("PUT", "", SETTINGS);
   const { ref } = await deadJob(queue, [], { key: "k" });
-  expect(await queue.errorOf("POST", `/messages/${ref}/rerun`, {})).toStartWith("409 the queue's source is compacted");
+  const later = await queue.post({ key: "k", body: "later" });
+  await fetch(queue.node.url + queue.source, { method: "POST", headers: { "pico-closed": "true" } });
+  const replacement = await rerun(queue, ref);
+  expect([await queue.refsReceived(), (await queue.node.records(queue.source)).at(-1).body]).toEqual([[later, replacement], "later"]);
 });
 
 test("a protected source takes a rerun, whose finished job has the sender's id", async () => {

@@ -1,5 +1,6 @@
 /** The rights that a redrive with descendants and a rerun need, and whose name is on a new body. */
 import { expect, test } from "bun:test";
+import { PicoClient } from "../../../../src/client/index.ts";
 import { SUBJECT_HEADER } from "../../../../src/domain/auth/subject-header.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
@@ -72,4 +73,18 @@ test.each([
   const { ref } = await ok(ROOT, `${url}/rerun`, { method: "POST", body });
   const { headers } = await call(`acme/messages/${ref}`);
   expect(headers.filter(({ name }) => name === SUBJECT_HEADER).map(({ value }) => value)).toEqual(subjects);
+});
+
+test("a worker's token may download the payload of a rerun, and another team's may not", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const client = new PicoClient({ url: node.pico, token: ROOT });
+  const queue = client.queue("acme");
+  await queue.create({ source: "/acme/jobs" });
+  await client.stream("/acme/jobs").appendPayload(new Blob(["content"]));
+  const [{ ref, receipt }] = (await ok(ROOT, `${node.pico}/_sys/queues/acme/receive`, POST)).messages;
+  await ok(ROOT, `${node.pico}/_sys/queues/acme/settle`, { method: "POST", body: { reject: [{ receipt }] } });
+  await queue.job(ref).rerun();
+  const [{ payload }] = (await ok(ROOT, `${node.pico}/_sys/queues/acme/receive`, POST)).messages;
+  const tokens = [await tokenFor(node, ["read"], "/acme/"), await tokenFor(node, ["read"], "/other/")];
+  expect(await Promise.all(tokens.map((token) => statusOf(token, node.pico + payload.url)))).toEqual([200, 403]);
 });

@@ -9,7 +9,7 @@ import { settled } from "../../../support/manual-clock.ts";
 import { create, entryOf, NodeGroup, ownerOf } from "../../ownership/node-group.ts";
 
 const NEVER = new AbortController().signal;
-const SETTINGS = { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" }, trim: false };
+const SETTINGS = { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" }, trim: true };
 const PAST_RETRY_MS = 2100;
 
 function bodiesOf(messages: readonly { record: { body: Uint8Array | null } }[]): string[] {

@@ -1,9 +1,10 @@
 /** Restores of a backup that was made during a rerun. Node 2 was copied before node 1, which has the queue. */
 import { expect, test } from "bun:test";
 import { listAll } from "../../../../src/io/storage/object-store.ts";
+import { privateStreamName } from "../../../../src/services/queues/definitions/private-jobs.ts";
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { settled } from "../../../support/manual-clock.ts";
-import { create, NodeGroup } from "../../ownership/node-group.ts";
+import { create, entryOf, NodeGroup } from "../../ownership/node-group.ts";
 
 const NEVER = new AbortController().signal;
 const refOf = (origin) => formatRef(refPrefixOf("jobs"), { segmentId: 0, ...origin });
@@ -14,7 +15,8 @@ async function startStage(onSecondNode: string) {
   const second = await nodes.startReachable(2);
   await nodes.clock.advance(2000);
   for (const name of ["/jobs", "/failed"]) await create(name === onSecondNode ? second : node, name);
-  await settled(node.queues.create("jobs", { deadLetters: "/failed", trim: false, leaseMs: 3_600_000 }));
+  const { queueId } = await settled(node.queues.create("jobs", { deadLetters: "/failed", trim: false, leaseMs: 3_600_000 }));
+  if (onSecondNode === "private jobs") await create(second, privateStreamName(queueId));
   const secondWal = async () => (await Array.fromAsync(listAll(nodes.store, "c/wal/2/"))).map(({ key }) => key);
   const ref = refOf(await settled(node.queues.send("jobs", [{ key: null, headers: [], body: Buffer.from("job") }])));
   const jobs = () => node.queues.jobs("jobs");
@@ -34,7 +36,7 @@ async function startStage(onSecondNode: string) {
     latest: async () => settled(jobs().find(refOf((await settled(jobs().find(ref))).duplicateOf))),
     steps: async () => (await settled(jobs().listSteps(ref, 0))).steps.map((text) => JSON.parse(text).name),
     /** Crashes both nodes, and loses what the second wrote during `work`. */
-    async restoreAfter(work: () => Promise<unknown> = async () => {}): Promise<void> {
+    async restoreAfter(work: () => Promise<unknown> = async () => {}, { losesPrivateStream = false } = {}): Promise<void> {
       const copied = await secondWal();
       await work();
       for (const each of nodes.nodes) each.abandon();
@@ -43,6 +45,9 @@ async function startStage(onSecondNode: string) {
       node = await nodes.startReachable(1);
       await nodes.startReachable(2);
       await nodes.clock.advance(2000);
+      // The queue has not been loaded yet, so it cannot tell this from a stream that the backup never had.
+      if (losesPrivateStream)
+        await settled(node.topics.changeStream(entryOf(node, privateStreamName(queueId)).streamId, { kind: "delete" }));
     },
     [Symbol.dispose]: () => nodes[Symbol.dispose](),
   };
@@ -50,7 +55,7 @@ async function startStage(onSecondNode: string) {
 }
 
 test.each(["has delivered", "has not read"])("a replacement that the queue %s is made again if the backup lacks it", async (progress) => {
-  using stage = await startStage("/jobs");
+  using stage = await startStage("private jobs");
   await stage.kill();
   await stage.restoreAfter(async () => {
     await stage.rerun();
@@ -61,8 +66,17 @@ test.each(["has delivered", "has not read"])("a replacement that the queue %s is
   expect([(await stage.latest()).state, await stage.steps(), (await stage.receive()).length]).toEqual(["ready", ["a"], 1]);
 });
 
+test("a replacement is made again if the backup lacks the whole stream of private jobs", async () => {
+  using stage = await startStage("private jobs");
+  await stage.kill();
+  await stage.rerun();
+  await stage.restoreAfter(undefined, { losesPrivateStream: true });
+  expect([(await stage.latest()).state, await stage.steps(), (await stage.receive()).length]).toEqual(["ready", ["a"], 1]);
+  expect(await stage.describe()).toMatchObject({ dead: 0, lost: 0 });
+});
+
 test("a replacement whose new body the backup lacks is dead, and says why", async () => {
-  using stage = await startStage("/jobs");
+  using stage = await startStage("private jobs");
   await stage.kill();
   await stage.restoreAfter(() => stage.rerun({ bodyBase64: btoa("fixed"), subject: null }));
   expect(await stage.receive()).toEqual([]);

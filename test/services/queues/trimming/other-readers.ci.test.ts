@@ -116,7 +116,7 @@ describe("a trim waits", () => {
     expect(trimPoints(queue)).toEqual([3]);
   });
 
-  test("for a group on the dead letters after a redrive, but not after their purge", async () => {
+  test("for a group on the dead letters after a redrive, and after their purge", async () => {
     await using cluster = new PayloadCluster();
     const queue = await QueueRequests.create(cluster);
     await queue.send("fails once");
@@ -127,7 +127,7 @@ describe("a trim waits", () => {
     expect(await queue.describe()).toMatchObject({ slowestReader: { stream: "/jobs/dead", messages: 1 } });
     await queue.call("POST", "/purge", { dead: true });
     await cluster.clock.advance(TRIM_MS);
-    expect(trimPoints(queue, "/jobs/dead")).toEqual([1]);
+    expect(trimPoints(queue, "/jobs/dead")).toEqual([0]);
   });
 });
 
@@ -213,7 +213,7 @@ test("a node keeps the offsets of an idle group only once a queue has needed the
 });
 
 describe("in a cluster", () => {
-  test("only purged jobs are trimmed while a group's node is unreachable", async () => {
+  test("not even purged jobs are trimmed while a group's node is unreachable", async () => {
     await using cluster = new PayloadCluster();
     const warnings = watchWarnings(cluster, "failed to ask");
     const other = await cluster.start(2);
@@ -225,7 +225,7 @@ describe("in a cluster", () => {
     await queue.call("POST", "/purge", {});
     await finish(queue, 3);
     await cluster.clock.advance(IDLE_MS);
-    expect(trimPoints(queue)).toEqual([2]);
+    expect(trimPoints(queue)).toEqual([0]);
     expect(warnings).toHaveLength(1);
     cluster.unreachable.clear();
     await cluster.start(2);

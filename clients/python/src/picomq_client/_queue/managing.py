@@ -47,7 +47,7 @@ class ManagingMethods(QueueBase):
             hide_errors: Hides errors in the output streams of jobs from those who may not view the queue. True by default.
             source: The stream or topic that holds the jobs, `/{name}` by default.
             start: With `now`, the records that the source already has are skipped.
-            trim: Removes finished jobs from the source. It is the default if the queue creates its source.
+            trim: Removes finished jobs from the source. It is the default if the queue creates its source, while that has no retention.
             dead_letters: The stream or topic of the dead letters, `{source}/dead` by default.
             finished_jobs: The stream or topic that gets a record of each job that ends, with its body and result.
             paused: Delivers no jobs. They can still be sent, and the running ones finish.

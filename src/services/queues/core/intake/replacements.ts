@@ -1,4 +1,4 @@
-/** Decides whether a record of the source replaces a dead job in a rerun (`recovery/reruns.ts`), and whether this queue may run it. */
+/** Decides whether a record of the source replaces a dead job in a rerun of release 0.11.0, and whether this queue may run it. */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
 import { originOf } from "../../definitions/record-headers.ts";
 import { rerunMarkOf } from "../../definitions/rerun-mark.ts";
@@ -10,8 +10,6 @@ const LATE_COPY = "the job has the header pico-rerun, but no rerun in this queue
 
 export type Replacement =
   | { readonly status: "committed" }
-  /** Its rerun is in progress, and may yet fail. */
-  | { readonly status: "open"; readonly id: string }
   /** Its rerun has failed, or is that of another queue on the same source. */
   | { readonly status: "skipped" }
   /** It becomes a dead letter without running. */
@@ -28,7 +26,6 @@ export function replacementOf({ state, queue, queueId }: QueueContext, streamId:
   if (mark.source !== state.config.settings.source || hasOtherTime) return null;
   // The queue has been deleted and created again. It has lost the dead job, so this record may be all that is left of it.
   if (mark.queue === queue && mark.queueId !== queueId) return null;
-  if (state.reruns.isOpen(mark.id)) return { status: "open", id: mark.id };
   // A late record is probably from a program that replays the source. It may also be from a failed rerun, so it must not simply run.
   return record.timestampMs > mark.atMs + APPEND_DELAY_MS_MAX ? { status: "invalid", error: LATE_COPY } : { status: "skipped" };
 }

@@ -5,8 +5,7 @@
  * - another queue's dead letter, in a dead-letter queue;
  * - a dead job that is redriven, moved or rerun after another job has taken its id over.
  */
-import type { NewRecord, StoredRecord } from "../../../../engine/records/record.ts";
-import type { JobOrigin } from "../../../../wire/jobs.ts";
+import type { StoredRecord } from "../../../../engine/records/record.ts";
 import type { SentJob } from "../../definitions/queue-service.ts";
 import { createdAtOf, fromDeadLetter, hasCopyId, isSqsMessage, jobIdOf, originOf, wantsOutput } from "../../definitions/record-headers.ts";
 import type { Position } from "../../state/entries/entry.ts";
@@ -55,17 +54,6 @@ export function noteUnfinishedId(
   }
   if (isHolder && hasOutput && state.config.settings.deduplicationMs > 0) state.originals.noteOriginal(digest, row);
   return true;
-}
-
-/**
- * Call it when a rerun commits. If the queue has ingested the replacement before, it could not tell which job that continues, and another
- * job may have taken the id since.
- */
-export function reconsiderId(context: IdContext, { segmentId, offset, timestampMs }: JobOrigin, replacement: NewRecord): void {
-  const { state } = context;
-  const streamId = state.sourceIdOf(segmentId);
-  if (streamId === undefined || !state.unfinishedIds.has({ streamId, offset })) return;
-  noteUnfinishedId(context, { streamId, offset }, { ...replacement, offset, timestampMs }, timestampMs);
 }
 
 /** SQS's task for moving dead letters marks every copy as its message, even that of a job which was not sent through SQS. */

@@ -2,10 +2,10 @@
  * Maps each dead job that has been rerun to the job that replaces it (`recovery/reruns.ts`).
  *
  * A link is the commit of its rerun: the queue runs a replacement only if it has one. So unlike the link of a duplicate, it is never
- * forgotten while the replacement is in the source.
+ * forgotten while the replacement waits or runs.
  *
- * The queue may ingest a replacement while its rerun is still in progress. Its entry is then listed here as uncommitted, in the same
- * record that stores the entry, so that the next coordinator can remove it after a crash.
+ * Release 0.11.0 appended replacements to the source, and could ingest one before its commit. It listed such an entry as uncommitted, so
+ * that the next coordinator would remove it after a crash.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
 import type { Position } from "../entries/entry.ts";
@@ -24,8 +24,6 @@ export class RerunLinks implements StateTable {
   /** The same rows, by each of their `replaced`. */
   readonly #byReplaced = new Map<string, RerunRow>();
   #changedRows: RerunRow[] = [];
-  /** The record ids of the replacements whose reruns are in progress. They are not stored. */
-  #openIds: readonly string[] = [];
   #uncommitted: readonly (Position & { readonly id: string })[] = [];
   #hasUncommittedChanged = false;
   #evictAtSize = EVICTION_GROWTH * SETTLED_RERUNS_MAX;
@@ -34,6 +32,12 @@ export class RerunLinks implements StateTable {
 
   get size(): number {
     return this.#rows.size;
+  }
+
+  /** A serial number for a private job that is above those of all linked replacements. */
+  get nextSerial(): number {
+    const serials = this.all().map(({ storedAt, replacement }) => (storedAt === undefined ? 0 : replacement.offset + 1));
+    return serials.reduce((highest, serial) => Math.max(highest, serial), 0);
   }
 
   all(): IteratorObject<RerunRow> {
@@ -72,36 +76,12 @@ export class RerunLinks implements StateTable {
     this.#changedRows.push(row);
   }
 
-  /** Call it before appending the record with this id. */
-  open(id: string): void {
-    this.#openIds = [...this.#openIds, id];
-  }
-
-  isOpen(id: string): boolean {
-    return this.#openIds.includes(id);
-  }
-
-  /** Notes that the record of an open rerun is getting an entry. */
-  addUncommitted(id: string, { streamId, offset }: Position): void {
-    this.#uncommitted = [...this.#uncommitted, { id, streamId, offset }];
-    this.#hasUncommittedChanged = true;
-  }
-
-  isUncommitted({ streamId, offset }: Position): boolean {
-    return this.#uncommitted.some((each) => each.streamId === streamId && each.offset === offset);
-  }
-
-  close(id: string): void {
-    this.#openIds = this.#openIds.filter((each) => each !== id);
-  }
-
-  /** Returns the uncommitted entries whose reruns are no longer open. The caller must release or remove each before the next write. */
-  takeClosed(): Position[] {
-    const closed = this.#uncommitted.filter(({ id }) => !this.isOpen(id));
-    if (closed.length === 0) return closed;
-    this.#uncommitted = this.#uncommitted.filter(({ id }) => this.isOpen(id));
-    this.#hasUncommittedChanged = true;
-    return closed;
+  /** Returns the entries that release 0.11.0 has left uncommitted. The caller must remove each before the next write. */
+  takeUncommitted(): readonly Position[] {
+    const positions = this.#uncommitted;
+    this.#uncommitted = [];
+    this.#hasUncommittedChanged ||= positions.length > 0;
+    return positions;
   }
 
   get hasChanges(): boolean {

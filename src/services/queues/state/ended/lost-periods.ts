@@ -16,6 +16,7 @@
  */
 import type { Loss } from "../../../../metadata/state/view.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
+import { PRIVATE_SEGMENT_ID } from "../../definitions/private-jobs.ts";
 import type { LostPeriod } from "../format/record.ts";
 import { StoredValue } from "../format/stored-value.ts";
 
@@ -81,7 +82,8 @@ export class LostPeriods extends StoredValue<"lostPeriods"> {
 }
 
 function survivalIn(period: LostPeriod | undefined, { segmentId, offset, timestampMs }: JobOrigin): Survival {
-  if (period === undefined) return "in_doubt";
+  // The stream of private jobs is not searched for survivors.
+  if (period === undefined || segmentId === PRIVATE_SEGMENT_ID) return "in_doubt";
   const ofSegment = period.survivors.find((each) => each.segmentId === segmentId);
   // The source did not have this segment after the loss. Segments are numbered in order, so one with a higher id than all others was
   // created in the lost period. Any other had been drained and removed before.

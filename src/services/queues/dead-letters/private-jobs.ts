@@ -1,0 +1,154 @@
+/**
+ * Stores and starts a queue's private jobs (`definitions/private-jobs.ts`). A job takes two steps:
+ *
+ * 1. Its record is appended. It then lies beyond the cursor of a stream that the queue lists no dead letters from, so no client sees it.
+ * 2. It is started: one write of the state gives it an entry, and moves the cursor past it.
+ *
+ * A record whose second step never comes is passed over once no job is between the two, and is then trimmed.
+ */
+import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
+import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+import type { Effects } from "../../coordination/tracked-change.ts";
+import type { QueueContext } from "../core/context.ts";
+import type { Intake } from "../core/intake/intake.ts";
+import { privateOrigin, privateStreamName, toPrivateRecord } from "../definitions/private-jobs.ts";
+import { type DeadLetterSender, jobIdOf } from "../definitions/record-headers.ts";
+import { digestOf, originOfId, UNENDED } from "../state/deduplication/job-ids.ts";
+import type { Position } from "../state/entries/entry.ts";
+
+/** A private job whose record is stored. */
+export interface PrivateJob extends Position {
+  readonly origin: JobOrigin;
+  readonly record: StoredRecord;
+}
+
+/** Creates the queue's stream of private jobs if it has none, and returns its id and its tail. */
+export async function openPrivateStream(cluster: ClusterStreams, queueId: number): Promise<Position> {
+  const name = privateStreamName(queueId);
+  await cluster.ensure(name);
+  const [tail] = await cluster.requireTails(name);
+  if (tail === undefined) throw unavailable("the queue has been deleted");
+  return { streamId: tail[0], offset: tail[1] };
+}
+
+/** Returns the record's offset. A payload is copied, because it belongs to its stream. */
+export async function appendPrivateJob(
+  cluster: ClusterStreams,
+  sender: DeadLetterSender,
+  job: NewRecord,
+  origin: JobOrigin,
+): Promise<number> {
+  const name = privateStreamName(sender.queueId);
+  return (await cluster.appendCopies(name, name, [toPrivateRecord(sender, job, origin)], null)).offset;
+}
+
+export class PrivateJobs {
+  /** The calls of `add` in progress. */
+  #pendingCount = 0;
+  /** The calls of `add` that have ever begun. */
+  #begunCount = 0;
+  /** Null until the first job. A restore can take the stream's tail back below the numbers that reruns have got. */
+  #nextSerial: number | null = null;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly intake: Intake,
+  ) {}
+
+  /**
+   * Appends the job that `recordFor` makes, and passes it to `commit`, which calls `start`
+   * if the job is to run.
+   */
+  async add(recordFor: (origin: JobOrigin) => NewRecord, commit: (job: PrivateJob) => Promise<void>): Promise<JobOrigin> {
+    this.#pendingCount += 1;
+    this.#begunCount += 1;
+    try {
+      const job = await this.#append(recordFor);
+      await commit(job);
+      return job.origin;
+    } finally {
+      this.#pendingCount -= 1;
+      this.passOverLeftovers();
+    }
+  }
+
+  /** Adds a job that a client has sent. If another job has its id, this returns that one instead, as for a repeated request. */
+  async send(record: NewRecord, effects: Effects): Promise<JobOrigin> {
+    const earlier = this.#findOriginal(record);
+    if (earlier !== null) return earlier;
+    // Unlike a job in the source, this one takes memory at once.
+    const stall = this.intake.stall;
+    if (stall !== null) throw unavailable(`the queue has no room for the job: ${stall}`);
+    let original: JobOrigin | null = null;
+    const added = await this.add(
+      () => record,
+      async (job) => {
+        // A repeat of the request may have overtaken it.
+        original = this.#findOriginal(record);
+        if (original !== null) return;
+        this.requireStartable(job);
+        effects.noteStateChange();
+        this.start(job);
+      },
+    );
+    return original ?? added;
+  }
+
+  #findOriginal(record: NewRecord): JobOrigin | null {
+    const { state, nowMs } = this.context;
+    const id = jobIdOf(record);
+    if (id === null) return null;
+    const times = { timestampMs: nowMs(), createdAtMs: null, endedAtMs: UNENDED };
+    const taken = state.ids.originalOf(digestOf(id), times, state.config.settings.deduplicationMs);
+    return taken === undefined ? null : originOfId(taken);
+  }
+
+  async #append(recordFor: (origin: JobOrigin) => NewRecord): Promise<PrivateJob> {
+    const { cluster, records, ledger, state, queue, queueId, nowMs } = this.context;
+    const { streamId, offset: tail } = await openPrivateStream(cluster, queueId);
+    // With a cursor in the stream, a search for orphaned steps finds this job before it has an entry.
+    ledger.keepTrackOf(streamId);
+    const origin = privateOrigin(Math.max(this.#nextSerial ?? state.reruns.nextSerial, tail), nowMs());
+    this.#nextSerial = origin.offset + 1;
+    try {
+      const offset = await appendPrivateJob(cluster, { queue, queueId, source: state.config.settings.source }, recordFor(origin), origin);
+      const record = await records.loadOne({ streamId, offset });
+      if (record === null) throw unavailable("the new job has been erased");
+      return { streamId, offset, origin, record };
+    } catch (error) {
+      // Whatever has become of the append, the job will not run, and the request can be repeated.
+      throw isPicoError(error, "unknown_outcome") ? unavailable(`the new job was not stored: ${error.message}`) : error;
+    }
+  }
+
+  /** Throws if an erasure has cancelled the job since its append. Call it before any change that goes with `start`. */
+  requireStartable({ streamId, offset }: PrivateJob): void {
+    if (!this.context.ledger.has(streamId, offset)) throw unavailable("the new job has been erased");
+  }
+
+  /** Makes the job ready. The caller must store the change. */
+  start({ streamId, offset, record }: PrivateJob): void {
+    this.context.ledger.remove(streamId, [offset]);
+    this.intake.ingestNow(streamId, record);
+  }
+
+  /** Moves the cursor past the records that a failure or a crash has left without a job. It works in the background. */
+  passOverLeftovers(): void {
+    const { view, queueId, ended, inBackground } = this.context;
+    const stream = view.streamByName(privateStreamName(queueId));
+    if (stream !== null && this.#pendingCount === 0 && !ended.aborted) inBackground(this.#moveCursorToTail(stream.streamId));
+  }
+
+  async #moveCursorToTail(streamId: number): Promise<void> {
+    const { state, records, ledger, nowMs, store } = this.context;
+    const begunCount = this.#begunCount;
+    const tail = await records.tailOf(streamId);
+    if (begunCount !== this.#begunCount || tail <= ledger.firstOffset(streamId)) return;
+    ledger.remove(streamId, [], { from: 0, to: tail });
+    // An interrupted rerun may have copied steps for its job.
+    state.stepCleanups.requestSweep(nowMs());
+    await store();
+  }
+}
