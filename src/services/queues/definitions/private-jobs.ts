@@ -7,10 +7,10 @@
  * segment that no topic has.
  */
 import type { NewRecord } from "../../../engine/records/record.ts";
+import { PRIVATE_STREAM_PREFIX } from "../../../metadata/state/entries.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { type DeadLetterSender, toDeadLetter } from "./record-headers.ts";
 
-export const PRIVATE_STREAM_PREFIX = "private ";
 /** Is part of references, so it is permanent. */
 export const PRIVATE_SEGMENT_ID = 100_000_000;
 

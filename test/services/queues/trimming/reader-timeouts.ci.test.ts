@@ -5,19 +5,7 @@ import { settled } from "../../../support/manual-clock.ts";
 import { entryOf } from "../../ownership/node-group.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { QueueRequests } from "../queue-requests.ts";
-import {
-  commit,
-  DAY_MS,
-  finish,
-  IDLE_MS,
-  JOINS,
-  passLastHour,
-  STORE_MS,
-  trimPoints,
-  visit,
-  WAKE_MS,
-  waitDays,
-} from "../reader-steps.ts";
+import { commit, DAY_MS, finish, IDLE_MS, JOINS, passLastHour, STORE_MS, trimPoints, visit, WAKE_MS, waitDays } from "../reader-steps.ts";
 
 describe("a reader that has timed out counts again", () => {
   test("after a consumer has joined, found nothing and left", async () => {
@@ -164,7 +152,8 @@ describe("a group whose consumer has left without a commit", () => {
     const queue = await QueueRequests.create(cluster);
     await visit(queue.node.core);
     await finish(queue, 5);
-    await queue.fetch("DELETE", "");
+    await cluster.during(queue.fetch("DELETE", "?keepSource=true"));
+    await queue.node.delete("/jobs");
     await queue.call("PUT", "", {});
     await finish(queue, 2);
     expect(trimPoints(queue)).toEqual([2]);

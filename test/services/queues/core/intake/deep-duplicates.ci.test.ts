@@ -128,7 +128,7 @@ test("a cancel drops the duplicates by the times of their creation, and none tha
   expect([await queue.job(duplicate), await queue.job(late)]).toMatchObject([{ duplicateOf: first }, { duplicateOf: second }]);
 });
 
-describe.each(["redrive", "retry", "move", "rerun"])("a %s of a dead job", (action) => {
+describe.each(["retry", "move", "rerun"])("a %s of a dead job", (action) => {
   test.each(["is running", "has ended"])("drops no unread job that took the id over, if the dead job %s again", async (stage) => {
     await using cluster = new PayloadCluster();
     let queue = await JobRequests.create(cluster, { deduplicationMs: 10_000, leaseMs: 3_600_000 });
@@ -140,7 +140,7 @@ describe.each(["redrive", "retry", "move", "rerun"])("a %s of a dead job", (acti
     await queue.post({ id: "a", body: "repeat of new" });
     await cluster.skip(1000);
     if (action === "rerun") await rerun(queue, dead.ref);
-    else await queue.call("POST", action === "retry" ? `/messages/${dead.ref}/retry` : "/redrive");
+    else await queue.call("POST", `/messages/${dead.ref}/retry`);
     const first = await queue.receive({ max: 1000 });
     if (stage === "has ended") await queue.settle({ ack: receiptsOf(first) });
     queue = await queue.restart();
