@@ -303,15 +303,14 @@ def test_a_child_waits_for_its_dead_parent_and_then_runs_for_the_rerun(pico, que
 
     async def handler(job, mail):
         bill = asyncio.create_task(job.call_async("bill", children, 7))
-        await job.sleep_async("pause", 0)
         return [await job.step_async("mail", mail, "sent"), await bill]
 
-    def fail_after_call(_):
-        wait_until(lambda: parent.describe().children is not None)
+    async def fail_after_call(_):
+        await asyncio.to_thread(wait_until, lambda: parent.describe().children is not None)
         fail(None)
 
     deliver(queue, lambda job: asyncio.run(handler(job, fail_after_call)))
-    assert children.receive() == []
+    children.work(fail, until_idle=True)
     assert children.describe().children_of_dead_parents == 1
     parent.rerun(keep_steps=True)
     run_family(queue, lambda job: asyncio.run(handler(job, str)), children, lambda job: job.json() * 2)
