@@ -274,7 +274,7 @@ test("an interrupt waits for the request in progress, and prints what was done",
   const { queue, refs } = await createWithLetters("interrupted");
   using _ = oneChangePerRequest();
   const result = await pico("redrive interrupted --key anna", ({ method, target }) => {
-    if (method === "POST" && !target.includes("/withheld")) interrupt();
+    if (method === "POST" && !/\/(abandoned|withheld)/.test(target)) interrupt();
     return PASS;
   });
   const errors = "redriven=1\npico: 2 of 3 matching jobs had not been reached when the command stopped\n";

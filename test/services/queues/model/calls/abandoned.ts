@@ -17,7 +17,8 @@ export function isAbandoned(queue, job) {
 }
 
 function wants(parentQueue, parent, queue, child) {
-  const job = parentQueue.isDeleted ? null : parentQueue.steps.ownerOf(parent);
+  // A duplicate has never run, so only a forged header names it as a parent.
+  const job = parentQueue.isDeleted || parent.end === "duplicate" ? null : parentQueue.steps.ownerOf(parent);
   if (job === null || isAbandoned(parentQueue, job)) return false;
   const calls = callsWithoutAllResults(parentQueue.steps.recordsOf(parent), job.state === "leased");
   const ofQueue = calls.filter((call) => call.queue === queue.name);
