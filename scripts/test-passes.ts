@@ -8,13 +8,19 @@
  */
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
-import { ROOT } from "./test-files.ts";
+import { join, posix } from "node:path";
+import { isWithin, ROOT } from "./test-files.ts";
 import type { Step } from "./test-step.ts";
 
 export const PASSES_FILE = "test/passed-steps.json";
 /** A new version of PicoMQ, of Bun or of a library makes every step due. */
 const COMMON_PATHS = ["package.json", "bun.lock"];
+
+const TRANSPILER = new Bun.Transpiler({ loader: "ts" });
+
+function isTestCode(file: string): boolean {
+  return file.endsWith(".ts") && (isWithin(file, "test") || isWithin(file, "scripts"));
+}
 
 export class Passes {
   readonly #passed: Record<string, string>;
@@ -57,13 +63,28 @@ export class Passes {
     const { success, stdout } = Bun.spawnSync(command, { cwd: this.root, stderr: "ignore" });
     if (!success) return null;
     const hash = createHash("sha256").update(JSON.stringify(step.kind === "check" ? step.command : step.arguments));
-    for (const file of stdout.toString().split("\0").sort()) {
+    const listed = stdout.toString().split("\0");
+    const files = listed.filter((file) => file !== "" && existsSync(join(this.root, file)));
+    for (const file of this.#withHelpers(files)) {
       const path = join(this.root, file);
-      if (file === "" || !existsSync(path)) continue;
       const content = readFileSync(path);
       hash.update(`${file}\0${content.length}\0`).update(content);
     }
     return hash.digest("hex").slice(0, 32);
+  }
+
+  /** Adds the test helpers and scripts that the tests among these files import, directly or not, and sorts them. */
+  #withHelpers(files: readonly string[]): string[] {
+    const all = new Set(files);
+    // The loop also visits what it adds.
+    for (const file of all) {
+      if (!isTestCode(file)) continue;
+      for (const { path } of TRANSPILER.scanImports(readFileSync(join(this.root, file)))) {
+        const imported = posix.join(posix.dirname(file), path);
+        if (path.startsWith(".") && isTestCode(imported) && existsSync(join(this.root, imported))) all.add(imported);
+      }
+    }
+    return [...all].sort();
   }
 }
 

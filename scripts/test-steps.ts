@@ -9,7 +9,8 @@ import { join } from "node:path";
 import { KNOWN_DAYS } from "../test/e2e/bad-days/known-days.ts";
 import { CLOUDS, emulatorName } from "./emulators.ts";
 import { findTestFiles, ROOT, type Tier } from "./test-files.ts";
-import { asPath, check, program, type Stage, type Step, testsOfTier, tuned } from "./test-step.ts";
+import { asPath, check, onChangeOf, program, type Stage, type Step, testsOfTier, tuned } from "./test-step.ts";
+import { PATHS } from "./test-step-paths.ts";
 
 const firstTierTests = testsOfTier("first");
 const secondTierTests = testsOfTier("second");
@@ -67,8 +68,8 @@ const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster
  * suites, so that nodes are also tested with the runtime's own settings.
  */
 const processes: Stage = [
-  tuned(program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 75, 40)),
-  tuned(program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30)),
+  onChangeOf(PATHS.dashboard, tuned(program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 75, 40))),
+  onChangeOf(PATHS.python, tuned(program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30))),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 25, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
   secondTierTests("slower tests of the client and the command line", ["test/client", "test/cli"], 1000, 15),
@@ -94,20 +95,20 @@ const processes: Stage = [
       10,
     ),
   ),
-  secondTierTests("the official Durable Streams client", ["test/e2e/interop/clients"], 24, 10),
-  secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
-  secondTierTests("the NestJS example on Postgres, in Chromium", ["test/e2e/nestjs"], 10, 10),
-  secondTierTests("a chat with the newest AI SDK", ["test/e2e/ai-sdk"], 40, 10),
-  secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
+  onChangeOf(PATHS.durableStreams, secondTierTests("the official Durable Streams client", ["test/e2e/interop/clients"], 24, 10)),
+  onChangeOf(PATHS.aiChat, secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10)),
+  onChangeOf(PATHS.nestjs, secondTierTests("the NestJS example on Postgres, in Chromium", ["test/e2e/nestjs"], 10, 10)),
+  onChangeOf(PATHS.aiSdk, secondTierTests("a chat with the newest AI SDK", ["test/e2e/ai-sdk"], 40, 10)),
+  onChangeOf(PATHS.cloudflare, secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6)),
   program("generated handlers under Node and Bun", "test/e2e/handlers/run.ts", ["--seeds", "92", "--batch", "46"], 184, 10),
-  secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
+  onChangeOf(PATHS.kafka, secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8)),
   // Five clients, and the script and six seeds of the differential test.
-  tuned(program("SQS clients and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8)),
-  tuned(program("the emulators of Google's and Azure's stores", "test/e2e/cloud-stores/run.ts", [], 130, 8)),
-  tuned(program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6)),
+  onChangeOf(PATHS.sqs, tuned(program("SQS clients and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8))),
+  onChangeOf(PATHS.emulators, tuned(program("the emulators of Google's and Azure's stores", "test/e2e/cloud-stores/run.ts", [], 130, 8))),
+  onChangeOf(PATHS.openApi, tuned(program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6))),
   // One per fault, and one for the check after a kill.
   program("three store faults, 5 s each", "test/e2e/store-faults/run.ts", ["--seconds", "5", "--only", "refused,stall,cut"], 4, 8),
-  secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
+  onChangeOf(PATHS.proxies, secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5)),
   // One each for the loads' progress, their calls, their records and the nodes' logs.
   program("chaos: a rolling restart behind HAProxy", BALANCED_CHAOS, ["--fault", "restart", "--seconds", "1"], 4, 8),
   program("a deploy on a platform with one port", "test/e2e/cluster/load-balancer/platform.ts", [], 4, 5),
@@ -117,10 +118,10 @@ const processes: Stage = [
   program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 14, 5),
   // One each for the faults, the logs and the worker, and one per target.
   program("chaos: the outbox, one failover", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "1"], 7, 5),
-  secondTierTests("the outbox guide in pg, Drizzle and psycopg", ["test/e2e/interop/outbox"], 7, 5),
+  onChangeOf(PATHS.outboxDrivers, secondTierTests("the outbox guide in pg, Drizzle and psycopg", ["test/e2e/interop/outbox"], 7, 5)),
   secondTierTests("topics on real processes", ["test/e2e/cluster/topics"], 13, 5),
-  secondTierTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 26, 8),
-  secondTierTests("tables in PyIceberg", ["test/e2e/interop/tables"], 60, 8),
+  onChangeOf(PATHS.files, secondTierTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 26, 8)),
+  onChangeOf(PATHS.tables, secondTierTests("tables in PyIceberg", ["test/e2e/interop/tables"], 60, 8)),
   // One per round, and one for the final check of the directory. Chaos and store faults kill nodes on Postgres and MinIO.
   program("3 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "3", "--postgres-wal"], 4, 6),
   secondTierTests("power cuts on ext4 and XFS", ["test/e2e/systems/power-cut"], 6, 5),
@@ -136,22 +137,26 @@ const processes: Stage = [
   // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
   tuned(program("client under Node", "test/client/run-node.ts", [], 81, 8)),
-  tuned(program("client in Chromium", "test/client/run-browser.ts", [], 74, 12)),
+  onChangeOf(PATHS.clientInBrowser, tuned(program("client in Chromium", "test/client/run-browser.ts", [], 74, 12))),
   // One per seed, and one check of the list of differences.
-  program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
-  tuned(program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 8, 8)),
-  secondTierTests("executable, its archive and its wheel", ["test/e2e/binary", "test/e2e/release"], 1, 6),
+  onChangeOf(
+    PATHS.durableStreams,
+    program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
+  ),
+  onChangeOf(PATHS.openApi, tuned(program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 8, 8))),
+  onChangeOf(PATHS.wheels, secondTierTests("the archive and the wheel", ["test/e2e/release"], 1, 6)),
+  secondTierTests("the executable", ["test/e2e/binary"], 1, 6),
   secondTierTests("plans and checks of bad days", ["test/e2e/bad-days"], 10, 3),
 ];
 
 /** These run in the background of `processes`, so each simulator step uses a single process. */
 const computations: Stage = [
-  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 22, 30),
+  onChangeOf(PATHS.npmPackages, secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 22, 30)),
   check("lint and format", ["node_modules/.bin/biome", "check", "--error-on-warnings", "."], 5),
   program("lint and types of the Python client", "test/e2e/python/lint.ts", [], 3, 5),
-  check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
+  onChangeOf(PATHS.workflows, check("GitHub workflows", ["scripts/check-workflows.sh"], 3)),
   tuned(check("type check", [process.execPath, "node_modules/typescript-native/bin/tsc", "-p", "."], 8)),
-  tuned(check("documentation site", [process.execPath, "site/build.ts"], 10)),
+  onChangeOf(PATHS.site, tuned(check("documentation site", [process.execPath, "site/build.ts"], 10))),
   // One for each place with each ending, and one per seed.
   tuned(program("model of queues, 40 seeds", "test/services/queues/model/run.ts", ["--seeds", "40", "--half-table"], 400, 15)),
   // The features repeat every 21 seeds (`test/simulation/scenario/seed-options.ts`).

@@ -64,7 +64,15 @@ async function main(options: Options): Promise<number> {
 }
 
 function readOptions(words: readonly string[]): Options {
-  const options: Options = { tier: "first", stepNames: [], runsAll: false, builds: true, listsSlowest: false, isChangedOnly: false, bunTestArguments: [] };
+  const options: Options = {
+    tier: "first",
+    stepNames: [],
+    runsAll: false,
+    builds: true,
+    listsSlowest: false,
+    isChangedOnly: false,
+    bunTestArguments: [],
+  };
   for (const word of words) {
     const value = word.slice(word.indexOf("=") + 1);
     if (word.startsWith("--tier=")) options.tier = readTier(value);
@@ -151,7 +159,9 @@ async function runTier({ tier, stepNames, runsAll, builds }: Options): Promise<S
   };
   const results: StepResult[] = [];
   for (const stage of stages[tier]) results.push(...(await runStage(stage.filter(isChosen), run)));
-  if (tier === "second" && !stopper.signal.aborted) {
+  // Without a new build, the steps may have run an executable of other sources.
+  const [built] = await building;
+  if (tier === "second" && built?.failure === null && !stopper.signal.aborted) {
     // Unless `CI` is set, a test whose program is not installed is skipped instead of failing.
     const isComplete = ({ counts }: StepResult): boolean => Boolean(process.env.CI) || counts.skipped === 0;
     const endings = results.map((result) => ({ step: result.step, hasPassed: result.failure === null && isComplete(result) }));

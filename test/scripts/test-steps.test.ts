@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join, posix } from "node:path";
 import { findTestFiles, isWithin, ROOT, tierOf } from "../../scripts/test-files.ts";
 import { asPath, type Step } from "../../scripts/test-step.ts";
@@ -34,4 +34,16 @@ test("every folder of src that has tests has one in the first tier", () => {
   const isTestedFirst = new Set(testFiles.filter((file) => tierOf(file) === "first").map(posix.dirname));
   const mirrors = testFiles.map(posix.dirname).filter((folder) => existsSync(join(ROOT, folder.replace(/^test/, "src"))));
   expect([...new Set(mirrors)].filter((folder) => !isTestedFirst.has(folder))).toEqual([]);
+});
+
+test("every path that a step depends on has files", () => {
+  const paths = new Set(stages.second.flat().flatMap((step) => step.paths ?? []));
+  const hasFiles = (path: string) => Bun.spawnSync(["git", "ls-files", "--error-unmatch", "--", path], { cwd: ROOT }).success;
+  expect([...paths].filter((path) => !hasFiles(path))).toEqual([]);
+});
+
+test("the steps for which .ci/run installs programs on demand exist, and have paths", () => {
+  const names = [...readFileSync(join(ROOT, ".ci/run"), "utf8").matchAll(/if is_due "(.*)"/g)].map((match) => match[1]);
+  const found = names.map((name) => stages.second.flat().filter((step) => step.paths !== undefined && step.name.includes(name)));
+  expect(found.map(({ length }) => length)).toEqual([1, 1]);
 });
