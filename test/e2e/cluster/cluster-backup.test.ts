@@ -394,7 +394,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     longTest(
       "after the database is lost, one node restored from the mirror serves everything that three nodes acknowledged",
       async () => {
-        await using backup = await setUp("mirrored", [...NO_UPLOADS, "--mirror", "on"]);
+        await using backup = await setUp("mirrored", NO_UPLOADS);
         const { cluster } = backup;
         await cluster.write("before");
         await cluster.kill();

@@ -51,12 +51,12 @@ export class DatabaseDump implements Disposable {
   }
 }
 
-/** Copies the keys that `to` lacks, like `aws s3 sync`. Skips keys that are deleted meanwhile. */
+/** Copies the keys that `to` lacks, like the manual's `aws s3 sync`, which leaves out the mirror. Skips keys that are deleted meanwhile. */
 export async function syncBuckets(minio: MinioServer, from: string, to: string, only = /./): Promise<void> {
   const client = minio.client();
   const there = new Set(await keysOf(client, to));
   for (const key of await keysOf(client, from)) {
-    if (there.has(key) || !only.test(key)) continue;
+    if (there.has(key) || key.includes("/mirror/") || !only.test(key)) continue;
     await client.send(new CopyObjectCommand({ Bucket: to, Key: key, CopySource: `${from}/${key}` })).catch((error: unknown) => {
       if (!(error instanceof Error) || error.name !== "NoSuchKey") throw error;
     });

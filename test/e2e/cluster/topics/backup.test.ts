@@ -118,7 +118,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       await minio().makeBucket("topics-mirrored");
       const storage = uriOf("topics-mirrored");
       const metadata = server().url(await server().makeDatabase());
-      await using cluster = await PostgresCluster.start({ metadata, storage, flagsOf: () => ["--mirror", "on"] });
+      await using cluster = await PostgresCluster.start({ metadata, storage });
       await using restored = await TestNode.create();
       using topic = new WrittenTopic(cluster.portsFrom(2), "/orders");
       await topic.create({ "pico-partitions": "2" });
