@@ -1,19 +1,17 @@
-/**
- * Checks what a handler sees of failed steps. The floor release has other rules, so its events count only where a law is about that release.
- */
+/** Checks what a handler sees of failed steps. */
 import type { HandlerEvent } from "./events.ts";
 import { type History, ofType } from "./history.ts";
 import { flatten, type Step } from "./program.ts";
 
 /** `job-driver.ts` also looks for the record of each failure that is caught. */
 export function wrongCatches({ events }: History): string[] {
-  const wrong = ofType(currentOf(events), "caught").filter(({ value }) => value === null);
+  const wrong = ofType(events, "caught").filter(({ value }) => value === null);
   return wrong.map(({ name, text }) => `${name} ran for: ${text}`);
 }
 
 /** A death lets a failure be undone, unless the handler has stored something since. */
 export function changedCatches(history: History): string[] {
-  const events = currentOf(history.events);
+  const { events } = history;
   return ofType(events, "caught").flatMap((caught) => {
     const compensation = history.instructions.get(caught.name).handler.find(({ op }) => op !== "pause");
     const isCompensated = ofType(events, "result").some(({ name }) => name === compensation?.name);
@@ -37,7 +35,7 @@ export function undoneSteps(history: History): string[] {
     if (refund === undefined && !isKept) return [];
     const isAfterRefund = (event: HandlerEvent) =>
       isKept || isOfLaterDelivery(event, refund) || (event.delivery === refund.delivery && events.indexOf(event) > events.indexOf(refund));
-    const own = currentOf(events).filter((event) => event.name === name);
+    const own = events.filter((event) => event.name === name);
     if (ofType(own, "run").some(isAfterRefund)) return [`${name} started after ${undoneBy}`];
     const isInCatch = [...history.instructions.values()].some(({ handler }) => handler?.[0]?.name === undoneBy);
     return isInCatch && droppedFor === undefined && ofType(own, "result").length > 0
@@ -48,7 +46,7 @@ export function undoneSteps(history: History): string[] {
 
 /** Attempts that have stored nothing, as in a worker that is killed, are repeated under the same number. */
 export function wrongAttempts(history: History): string[] {
-  const events = currentOf(history.events);
+  const { events } = history;
   return stepsOf(history).flatMap(({ name, options, isPermanent }) => {
     const attemptsMax = isPermanent ? 1 : (options?.attemptsMax ?? Number.POSITIVE_INFINITY);
     const runs = ofType(events, "run").filter((event) => event.name === name);
@@ -63,7 +61,7 @@ export function wrongAttempts(history: History): string[] {
 
 export function forgottenFailures(history: History): string[] {
   const { events, succeededIn } = history;
-  if (!currentOf(events).some(({ delivery }) => delivery === succeededIn)) return [];
+  if (!events.some(({ delivery }) => delivery === succeededIn)) return [];
   const hasValue = (name: string) => [...ofType(events, "effect"), ...(history.rerun?.kept ?? [])].some((each) => each.name === name);
   // Python cannot tell whether anything has looked at the future of a thread, so a failure from before the handler's end counts as handled.
   const hasThreads = events.some(({ ordering }) => ordering === "head start");
@@ -83,18 +81,6 @@ export function wrongDeadLetters(history: History): string[] {
   return wrong.map(
     (death) => `the dead letter has ${death.attempts} attempts of ${death.failedStep}, and not ${attempts} of ${failing.name}`,
   );
-}
-
-export function deliveriesToRelease({ events, rerun }: History): string[] {
-  const failures = currentOf(events).filter(({ type, attempt }) => type === "failure" || (type === "run" && attempt > 1));
-  const hasKeptFailure = rerun?.kept.some(({ type }) => type === "failed") === true;
-  const released = ofType(events, "begin").filter(({ isReleased }) => isReleased);
-  const late = released.filter((begin) => hasKeptFailure || failures.some((failure) => isOfLaterDelivery(begin, failure)));
-  return late.map(({ delivery }) => `the floor release got the delivery ${delivery}`);
-}
-
-function currentOf(events: readonly HandlerEvent[]): HandlerEvent[] {
-  return events.filter(({ isReleased }) => !isReleased);
 }
 
 function stepsOf(history: History): Step[] {

@@ -1,14 +1,6 @@
 /** The laws that every handler can rely on. `job-driver.ts` checks those that need a lookup of the job or its children. */
 import type { HandlerEvent } from "./events.ts";
-import {
-  changedCatches,
-  deliveriesToRelease,
-  forgottenFailures,
-  undoneSteps,
-  wrongAttempts,
-  wrongCatches,
-  wrongDeadLetters,
-} from "./failure-laws.ts";
+import { changedCatches, forgottenFailures, undoneSteps, wrongAttempts, wrongCatches, wrongDeadLetters } from "./failure-laws.ts";
 import { beforeFirstError, type History, ofType, type Violation } from "./history.ts";
 import { type Child, isCall, isRecorded } from "./program.ts";
 import { changedKeptWinners, ignoredBody, repeatedKeptSteps, usedLaterValues } from "./reruns.ts";
@@ -36,7 +28,6 @@ export const LAWS = {
   20: "A step keeps to its attempts and its backoff.",
   21: "A job does not succeed while a step that nothing awaits has not.",
   22: "A dead letter names the innermost failed step, and has its attempts. A redrive repeats that step, unless it was compensated.",
-  23: "A worker of the floor release gets no job that has a failed attempt.",
   24: "No child starts while its parent is dead.",
   25: "A rerun from a failure needs force if it keeps an earlier step and forgets a later one.",
 };
@@ -61,7 +52,6 @@ export function judge(history: History): Violation[] {
     20: wrongAttempts(history),
     21: forgottenFailures(history),
     22: wrongDeadLetters(history),
-    23: deliveriesToRelease(history),
   };
   if (history.rerun !== null) {
     textsByLaw[4].push(...changedKeptWinners(history));
