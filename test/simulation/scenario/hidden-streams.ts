@@ -1,6 +1,7 @@
 /** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox, copies, erasures and notices from those that the model of plain streams follows. */
 
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
+import { PRIVATE_STREAM_PREFIX } from "../../../src/metadata/state/entries.ts";
 import { isLossNotice } from "../../../src/metadata/state/losses.ts";
 import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/definitions/queue-service.ts";
@@ -29,6 +30,7 @@ export function isDeletableHiddenStream(name: string): boolean {
     STEP_STREAM_PREFIX,
     PACK_STREAM_PREFIX,
     PARKED_STREAM_PREFIX,
+    PRIVATE_STREAM_PREFIX,
     queueStreamName(STEP_QUEUE_PREFIX),
     `${QUEUE_SOURCE}-${STEP_QUEUE_PREFIX}`,
   ];
@@ -45,6 +47,7 @@ export function isHiddenStream(name: string): boolean {
     STEP_STREAM_PREFIX,
     PACK_STREAM_PREFIX,
     PARKED_STREAM_PREFIX,
+    PRIVATE_STREAM_PREFIX,
     SUBSCRIPTION_STREAM_PREFIX,
     WAKE_STREAM_PREFIX,
     COMPACTED_STREAM,

@@ -4,6 +4,7 @@
  */
 
 import { liveEntry } from "../../../src/metadata/live-entry.ts";
+import { PRIVATE_STREAM_PREFIX } from "../../../src/metadata/state/entries.ts";
 import { queueStreamName } from "../../../src/services/queues/definitions/queue-service.ts";
 import { parseStepStreamName, STEP_STREAM_PREFIX } from "../../../src/services/queues/definitions/step-stream-names.ts";
 import { PARKED_STREAM_PREFIX } from "../../../src/services/queues/results/storage/packs/parked-format.ts";
@@ -108,9 +109,13 @@ export class StepScenario {
       const owner = liveEntry(state, parseStepStreamName(name)?.queueId ?? 0);
       return owner === null || owner.name === queueStreamName(queue);
     });
-    const parked = state.listStreams(PARKED_STREAM_PREFIX, null, Number.POSITIVE_INFINITY).map(({ name }) => name);
-    const isOrphaned = (name: string): boolean => liveEntry(state, Number.parseInt(name.slice(PARKED_STREAM_PREFIX.length), 36)) === null;
-    return [...steps, ...parked.filter(isOrphaned)];
+    const orphans = [PARKED_STREAM_PREFIX, PRIVATE_STREAM_PREFIX].flatMap((prefix) =>
+      state
+        .listStreams(prefix, null, Number.POSITIVE_INFINITY)
+        .map(({ name }) => name)
+        .filter((name) => liveEntry(state, Number.parseInt(name.slice(prefix.length), 36)) === null),
+    );
+    return [...steps, ...orphans];
   }
 
   async #until(what: string, isReached: () => Promise<boolean>, pauseMs = 100): Promise<void> {
