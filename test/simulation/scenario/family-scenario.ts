@@ -64,7 +64,7 @@ export class FamilyScenario {
     // Children are left if their worker has crashed before its call.
     await this.#operator.purge(queue);
     const description = await shared.ask(`describe ${queue}`, (queues) => queues.describe(queue));
-    const appended = await shared.countAppended(FAMILY_PREFIX + queue);
+    const appended = await shared.countJobs(queue);
     const dead = await shared.countAppended(defaultDeadLetters(FAMILY_PREFIX + queue));
     const finished = await shared.readFinished();
     if (description === null || appended === null || dead === null || finished === null) return FAILED;

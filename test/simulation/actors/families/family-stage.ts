@@ -2,7 +2,8 @@
 import type { RecordHeader } from "../../../../src/engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { streamsOf } from "../../../../src/services/cluster/units.ts";
-import type { QueueService } from "../../../../src/services/queues/definitions/queue-service.ts";
+import { privateStreamName } from "../../../../src/services/queues/definitions/private-jobs.ts";
+import { type QueueService, queueStreamName } from "../../../../src/services/queues/definitions/queue-service.ts";
 import { originOf, parentOf } from "../../../../src/services/queues/definitions/record-headers.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
@@ -112,6 +113,14 @@ export class FamilyStage {
       }
     }
     return jobs;
+  }
+
+  /** Counts the records of all jobs that the queue has ever had: in its source, and among its private jobs. */
+  async countJobs(queue: FamilyQueue): Promise<number | null> {
+    const queueId = this.deps.checker.state.streamByName(queueStreamName(queue))?.streamId ?? 0;
+    const sentCount = await this.countAppended(FAMILY_PREFIX + queue);
+    const privateCount = await this.countAppended(privateStreamName(queueId));
+    return sentCount === null || privateCount === null ? null : sentCount + privateCount;
   }
 
   /** Counts the records that a stream or topic has ever had. */
