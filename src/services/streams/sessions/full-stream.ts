@@ -18,7 +18,7 @@ export function describeFullStream({ entry, tail }: OpenStream): string {
   const count = `${tail.producerSlots} producers (a long id counts once per ${PRODUCER_SLOT_BYTES} bytes)`;
   const problem = isAtLimit(tail)
     ? `the stream has reached its limit with ${count}: use a topic with more segments or partitions`
-    : `the stream has ${count}, and its node has no room for more: give the node more memory, finish any upgrade`;
+    : `the stream has ${count}, and its node has no room for more: give the node more memory`;
   const keys = entry.segment === undefined ? "" : " give each producer's records one key,";
   return `${problem},${keys} or use fewer producer ids. One can be replaced once it has been idle for ${PRODUCER_RETRY_MS / 60_000} minutes`;
 }
