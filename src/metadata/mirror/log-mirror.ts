@@ -159,7 +159,7 @@ export class LogMirror {
       const hasGap = first.index > index + 1;
       if ((hasGap || walked >= MIRROR_CHUNKS_WALKED_MAX) && !isFresh) {
         // Other nodes may have copied hundreds of chunks meanwhile, or another database may have continued the mirror.
-        this.#end = await this.#findEnd();
+        this.#end = hasGap ? await this.#findEnd() : await this.#findEndAfter(await this.find());
         isFresh = true;
         continue;
       }
@@ -169,14 +169,29 @@ export class LogMirror {
   }
 
   /** Returns the stored chunks in the order of the log. */
-  async #list(): Promise<StoredChunk[]> {
+  async #list(afterKey: string | null = null): Promise<StoredChunk[]> {
     const { store, cluster } = this.#options;
     const stored: StoredChunk[] = [];
-    for await (const { key, sizeBytes } of listAll(store, logPrefix(cluster.clusterId))) {
+    for await (const { key, sizeBytes } of listAll(store, logPrefix(cluster.clusterId), undefined, afterKey)) {
       const name = parseLogKey(cluster.clusterId, key);
       if (name !== null) stored.push({ ...name, bytes: sizeBytes });
     }
     return stored.sort((left, right) => left.first - right.first || left.repair - right.repair);
+  }
+
+  /** Lists only the chunks after `known`, because a busy cluster has up to twenty pages of them, and its nodes do this several times a minute. */
+  async #findEndAfter(known: MirrorEnd): Promise<MirrorEnd> {
+    const stored = await this.#list(logKey(this.#options.cluster.clusterId, known.index));
+    const newest = stored.at(-1);
+    if (newest === undefined) return known;
+    const chunk = await this.#read(newest.first, newest.repair);
+    if (chunk === null || chunk === "corrupt") return this.#findEnd();
+    await this.#checkAgainstDatabase(chunk.rows);
+    for (const [at, { bytes }] of stored.entries()) {
+      const next = stored[at + 1];
+      this.#note(next === undefined ? lastOf(chunk) : next.first - 1, bytes);
+    }
+    return endOf(chunk);
   }
 
   /** Finds the end of the existing mirror. Throws `corrupt` if it belongs to a different log. */
@@ -207,7 +222,7 @@ export class LogMirror {
       );
     }
     await this.#checkAgainstDatabase(chunk.rows);
-    this.#note(chunk, newest.bytes);
+    this.#note(lastOf(chunk), newest.bytes);
     return endOf(chunk);
   }
 
@@ -237,11 +252,11 @@ export class LogMirror {
 
   #advance(chunk: LogChunk, bytes: number): void {
     this.#end = endOf(chunk);
-    this.#note(chunk, bytes);
+    this.#note(lastOf(chunk), bytes);
   }
 
-  #note(chunk: LogChunk, bytes: number): void {
-    this.#chunks.push({ last: lastOf(chunk), bytes });
+  #note(last: number, bytes: number): void {
+    this.#chunks.push({ last, bytes });
     // Bound the list by merging the oldest entries, since nothing trims it while another node takes the snapshots. The limit is
     // doubled because some of the chunks lie after the stored snapshot and do not count towards a new one.
     if (this.#chunks.length <= 2 * MIRROR_CHUNKS_MAX) return;

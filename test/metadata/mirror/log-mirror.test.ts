@@ -1,4 +1,4 @@
-import { beforeEach, expect, test } from "bun:test";
+import { beforeEach, expect, spyOn, test } from "bun:test";
 import { LOG_PAGE_BYTES } from "../../../src/io/sql/sqlite/limits.ts";
 import { listAll } from "../../../src/io/storage/object-store.ts";
 import { decodeLogChunk } from "../../../src/metadata/mirror/chunk-format.ts";
@@ -73,6 +73,24 @@ test("a mirror that was idle skips what another has copied meanwhile", async () 
   expect(await idle.cover(f.head)).toBeTrue();
   expect(f.store.takeCalls().length).toBeLessThan(20);
   expect((await chunk(f.head)).contiguousFrom).toBe(1);
+});
+
+test("a mirror that catches up lists only the chunks that it does not know, and counts them all towards a snapshot", async () => {
+  const cluster = { clusterId: CLUSTER, clusterIdentity: IDENTITY };
+  const [idle, busy] = [0, 1].map(() => new LogMirror({ store: f.store, sql: f.sql, cluster, log: silentLog }));
+  const copyChunks = async (mirror: LogMirror, count: number): Promise<void> => {
+    for (let round = 0; round < count; round++) {
+      f.addStreams(1);
+      await mirror.copy();
+    }
+  };
+  await copyChunks(idle, 30);
+  await copyChunks(busy, 10);
+  using lists = spyOn(f.store, "list");
+  await idle.copy();
+  const pages = await Promise.all(lists.mock.results.map(({ value }) => value));
+  expect(pages.flatMap(({ objects }) => objects).length).toBeWithin(1, 11);
+  expect([idle.coveredIndex, idle.weightUpTo(f.head).chunks]).toEqual([f.head, 40]);
 });
 
 test("a create whose response was lost is resolved by reading the chunk back", async () => {
