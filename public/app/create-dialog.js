@@ -1,6 +1,6 @@
 /** The form that creates a stream or a topic. */
 import { openDialog, showToast } from "./dialogs.js";
-import { choiceRow, element, field, uniqueId } from "./dom.js";
+import { choiceRow, element, field, uniqueId, withDraftKey } from "./dom.js";
 import { errorMessage } from "./requests.js";
 import { streamHref } from "./routes.js";
 import { makeSettingsForm, readSettings } from "./settings/form.js";
@@ -130,6 +130,7 @@ function streamFields() {
     { "aria-label": "TTL unit" },
     UNITS.map(([seconds, label]) => element("option", { value: seconds }, label)),
   );
+  withDraftKey(unit, "TTL unit");
   return {
     node: element("div", { class: "field-pair" }, field("TTL", ttl, "The stream expires after this long without a read or write"), unit),
     isValid: () => ttl.validity.valid,

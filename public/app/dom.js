@@ -66,8 +66,18 @@ export function uniqueId(prefix) {
   return `${prefix}-${lastId}`;
 }
 
-/** Creates a labelled control. Screen readers read the hint with it. */
+/**
+ * Gives a control the key under which a draft keeps its value, and returns the control. The key must be unique in the form, and mean the
+ * same each time the form is opened.
+ */
+export function withDraftKey(control, key) {
+  control.dataset.draftKey = key;
+  return control;
+}
+
+/** Creates a labelled control. Screen readers read the hint with it. The label is also its draft key, unless it has one. */
 export function field(label, control, hint = null) {
+  control.dataset.draftKey ??= label;
   control.id ||= uniqueId("field");
   const note = hint === null ? null : element("span", { class: "hint", id: `${control.id}-hint` }, hint);
   if (note !== null) control.setAttribute("aria-describedby", note.id);
@@ -75,6 +85,7 @@ export function field(label, control, hint = null) {
 }
 
 export function checkboxRow(checkbox, label) {
+  checkbox.dataset.draftKey ??= label;
   return element("label", { class: "checkbox" }, checkbox, element("span", {}, label));
 }
 
@@ -84,6 +95,7 @@ export function choiceRow(legend, choices, chosen, onChange) {
   const options = choices.map(([value, label]) => {
     const input = element("input", { type: "radio", name: group, value, onchange: () => onChange(value) });
     input.checked = value === chosen;
+    withDraftKey(input, `${legend}: ${value}`);
     return element("label", {}, input, element("span", {}, label));
   });
   return element("fieldset", { class: "choices" }, element("legend", { class: "visually-hidden" }, legend), options);

@@ -1,9 +1,12 @@
-/** Tells which fields of a dialog's form the user has changed, and keeps those of a dismissed dialog for when it is opened again. */
+/**
+ * Tells which fields of a dialog's form the user has changed, and keeps those of a dismissed dialog for when it is opened again. A value
+ * returns only to the field with the same key (`withDraftKey`). Fields come and go, so neither a place in the form nor a label will do.
+ */
 import { UserDrafts } from "./auth/user-drafts.js";
 
 const DRAFTS_MAX = 20;
 
-/** Each is a list of `{ label, index, state }`, where `index` counts the earlier fields with that label. They may hold a secret, so they are never stored. */
+/** Each is a list of `{ key, label, state }`. They may hold a secret, so they are never stored. */
 const drafts = new UserDrafts();
 
 export class FormChanges {
@@ -28,8 +31,10 @@ export class FormChanges {
   }
 
   keepDraft() {
-    const changed = this.#labelledFields().filter(({ field }) => this.isChanged([field]));
-    const draft = [...changed.map(({ field, label, index }) => ({ label, index, state: stateOf(field) })), ...this.#pending];
+    const changed = this.#fields().filter((field) => this.isChanged([field]));
+    // A value without a key of its own is never restored, but the notice names its field.
+    const keyOf = (field) => (this.#fieldWithKey(field.dataset.draftKey) === field ? field.dataset.draftKey : null);
+    const draft = [...changed.map((field) => ({ key: keyOf(field), label: labelOf(field), state: stateOf(field) })), ...this.#pending];
     if (draft.length > 0) drafts.set(this.#draftKey, draft);
     if (drafts.size > DRAFTS_MAX) drafts.delete(drafts.keys().next().value);
   }
@@ -53,9 +58,9 @@ export class FormChanges {
   #restorePending() {
     const before = this.#pending;
     this.#fields();
-    this.#pending = before.filter(({ label, index, state }) => {
-      const { field } = this.#labelledFields().find((each) => each.label === label && each.index === index) ?? {};
-      if (field === undefined || !isOffered(field, state)) return true;
+    this.#pending = before.filter(({ key, state }) => {
+      const field = this.#fieldWithKey(key);
+      if (field === null || !isOffered(field, state)) return true;
       enter(field, state);
       field.closest("details")?.setAttribute("open", "");
       return false;
@@ -69,13 +74,10 @@ export class FormChanges {
     this.#onRestore([...new Set(this.#pending.map(({ label }) => label))]);
   }
 
-  #labelledFields() {
-    const counts = new Map();
-    return this.#fields().map((field) => {
-      const label = field.labels[0]?.textContent ?? field.ariaLabel ?? "";
-      counts.set(label, (counts.get(label) ?? -1) + 1);
-      return { field, label, index: counts.get(label) };
-    });
+  /** Returns null unless exactly one field has the key. */
+  #fieldWithKey(key) {
+    const fields = this.#fields().filter(({ dataset }) => dataset.draftKey !== undefined && dataset.draftKey === key);
+    return fields.length === 1 ? fields[0] : null;
   }
 
   /** Also notes the values of those that are new. */
@@ -86,6 +88,12 @@ export class FormChanges {
     }
     return fields;
   }
+}
+
+/** A checkbox is named by its group, because other groups may have one with the same label. */
+function labelOf(field) {
+  const group = field.type === "checkbox" ? field.closest("fieldset")?.querySelector("legend") : null;
+  return (group ?? field.labels[0])?.textContent ?? field.ariaLabel ?? "";
 }
 
 function isCheckable(field) {

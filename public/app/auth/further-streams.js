@@ -1,28 +1,37 @@
 /** The part of the form that gives some of a new token's streams operations of their own. */
-import { element, field } from "../dom.js";
+import { element, field, withDraftKey } from "../dom.js";
 import { checkbox, checkboxGroup, chosen } from "./checkboxes.js";
 import { allows, parseMatchers, STREAM_OPERATIONS } from "./scope.js";
 
 /** `own` is the scope of the user's token, and `attributes` are those of a text field. `read` throws if an entry is incomplete. */
 export function makeFurtherStreams(own, attributes) {
   const entries = new Set();
+  // A reopened form has no entries, and gets them back in their order. So an entry's number must not count those that were removed.
+  const numberEntries = () => {
+    for (const [at, { names, operations }] of [...entries].entries()) {
+      withDraftKey(names, `Further streams ${at + 1}`);
+      for (const { input, value } of operations) withDraftKey(input, `Further streams ${at + 1}: ${value}`);
+    }
+  };
   const add = () => {
     const names = element("textarea", { rows: 2, placeholder: "/events/*", ...attributes });
     const operations = STREAM_OPERATIONS.map((operation) => checkbox(operation, operation, allows(own, operation)));
     const entry = { names, operations };
     const remove = () => {
       entries.delete(entry);
+      numberEntries();
       panel.remove();
       addButton.focus();
     };
     const panel = element(
       "div",
       { class: "further-streams" },
-      field("Further streams", names, "They get the operations below, instead of the permissions above."),
+      field("Further streams", names, "They get the operations below. This can add to what another row allows on them, but not take away."),
       checkboxGroup("Operations on these streams", operations),
       element("div", {}, element("button", { type: "button", onclick: remove }, "Remove these streams")),
     );
     entries.add(entry);
+    numberEntries();
     addButton.before(panel);
     names.focus();
   };

@@ -1,5 +1,5 @@
 /** Builds the fields of settings from the node's table of them, so that a new setting needs no code here. */
-import { element, field, textInput } from "../dom.js";
+import { element, field, textInput, withDraftKey } from "../dom.js";
 import { formatBytes, formatDuration } from "../format.js";
 import { sendForJson } from "../requests.js";
 import { choiceText, hintOf } from "./hints.js";
@@ -58,6 +58,7 @@ export function makeSettingsForm(settings, values, refusals = {}) {
 function makeField(setting, initial, refusal) {
   const { name, type } = setting;
   const labelled = (control) => {
+    withDraftKey(control, `setting ${name}`);
     control.required = setting.default === undefined;
     control.disabled = refusal !== null;
     return field(labelOf(name), control, refusal === null ? hintOf(setting) : `Not permitted: ${refusal}.`);
@@ -92,6 +93,7 @@ function numberField({ name, type, default: fallback }, initial, labelled) {
     { "aria-label": `Unit of ${labelOf(name).toLowerCase()}` },
     units.map(([value, label]) => element("option", { value }, label)),
   );
+  withDraftKey(unit, `unit of the setting ${name}`);
   input.value = initial === null ? "" : String(initial / factor);
   unit.value = String(factor);
   const showDefault = () => {
