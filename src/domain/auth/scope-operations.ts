@@ -34,7 +34,7 @@ export function matchersAllowing(scope: Operations, permission: Permission): Str
   return scope.streams.filter(({ ops }) => (ops === undefined ? isShared : withView(ops).has(permission)));
 }
 
-function withView(operations: readonly Permission[]): Set<Permission> {
+export function withView(operations: readonly Permission[]): Set<Permission> {
   const permissions = new Set(operations);
   return permissions.has("read") ? permissions.add("view") : permissions;
 }

@@ -3,10 +3,12 @@
 import { endsBetweenSegments, type Matcher, matchesAllStartingWith, textOf, toTextMatchers, withText } from "../../domain/auth/matcher.ts";
 import { AUDIENCES, type GroupFlags, type Permission, type Scope, type ScopeInput, type StreamMatcher } from "../../domain/auth/scope.ts";
 import { hasOwnOperations, isStreamPermission, permissionsOf, sharedPermissionsOf } from "../../domain/auth/scope-operations.ts";
+import { findLesserEntry } from "../../domain/auth/stream-rights.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { inheritLimits } from "../../domain/auth/token-limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
+import { describeMatchers } from "./missing-rights.ts";
 
 /** Requests without a credential get the scope of the token with this id. */
 export const ANONYMOUS_ID = "anonymous";
@@ -37,6 +39,7 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
   };
   checkSharedOperations(scope, [...sharedPermissionsOf(scope)].filter(isStreamPermission));
   if (permissionsOf(scope).size === 0) throw invalid("scope", 'allows no operation; add "ops", or "groups": {"stream": {"read": true}}');
+  checkNoLesserEntry(scope);
   if (audiences.length === 0) throw invalid("scope", `has no audience; add "audiences" with any of ${AUDIENCES.join(", ")}`);
   if (autoPrefixStreams && namePrefixOf(scope) === null) {
     throw invalid("scope", 'has autoPrefixStreams, so "streams" must be exactly one prefix, such as [{"prefix": "/tenant/"}]');
@@ -59,6 +62,19 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
 export function checkSharedOperations(scope: Pick<Scope, "streams">, shared: readonly Permission[]): void {
   if (shared.length === 0 || !hasOwnOperations(scope) || scope.streams.some(({ ops }) => ops === undefined)) return;
   throw invalid("ops", `would allow ${shared.join(", ")} nowhere, because each entry of "streams" has its own; add them to those entries`);
+}
+
+/**
+ * Throws `bad_request` if an entry of `streams` gives less than a wider one, because its author then expects it to protect its streams.
+ * Only new tokens are checked.
+ */
+export function checkNoLesserEntry(scope: Pick<Scope, "streams" | "groups" | "ops">): void {
+  const lesser = findLesserEntry(scope);
+  if (lesser === null) return;
+  const entry = describeMatchers([lesser.entry]);
+  const wider = describeMatchers([lesser.wider]);
+  const problem = `gives ${entry} less than ${wider}, which covers it, so the token would still allow ${lesser.omitted.join(", ")} there`;
+  throw invalid("scope", `${problem}; rights add up, so narrow the wider entry, or give both these operations`);
 }
 
 /** A token without `consumerGroups` gets those of the token that issues it. Throws `bad_request` if a consumer could use none of them. */

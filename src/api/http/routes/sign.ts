@@ -4,7 +4,7 @@ import { Type as t } from "@sinclair/typebox";
 import { STREAM_PERMISSIONS } from "../../../domain/auth/scope.ts";
 import { SUBJECT_BYTES_MAX } from "../../../domain/auth/subject-header.ts";
 import { PAYLOADS_PATH } from "../../../domain/claim-check.ts";
-import { SIGNED_TOKEN_BYTES_MAX, SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../domain/limits.ts";
+import { SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../domain/limits.ts";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { subcode } from "../../../wire/error-subcodes.ts";
@@ -114,7 +114,7 @@ const sign = routeOf(FAMILY)({
       return access.signDownload(grant, audience === "durable_streams" ? "pico" : audience, `${PAYLOADS_PATH}/${path}`, ttlMs);
     }
     if (streams === undefined) throw invalidMember("streams", STREAMS_EXPECTED, streams);
-    const signed = await access.signer.sign(grant, {
+    return access.signer.sign(grant, {
       streams: streams.map(toMatcher),
       consumerGroups: consumerGroups?.map(toMatcher),
       ops: ops === null ? null : [...new Set(ops)],
@@ -123,9 +123,6 @@ const sign = routeOf(FAMILY)({
       subject,
       limits,
     });
-    if (signed.token.length <= SIGNED_TOKEN_BYTES_MAX) return signed;
-    const message = `the token would have ${signed.token.length} bytes, the limit is ${SIGNED_TOKEN_BYTES_MAX}; name fewer streams, or a prefix`;
-    throw new PicoError("bad_request", message, { what: "streams" });
   },
 });
 
