@@ -42,7 +42,8 @@ export function holdDialogFor(node, check) {
  */
 export function openDialog(options) {
   const { title, subject = null, content, submitLabel, isDanger = false, hasCancel = true, keepsDraft = true } = options;
-  const { isReady = () => true, submit } = options;
+  // Jobs can be cancelled, so next to a button that destroys something, "Cancel" could mean either.
+  const { cancelLabel = isDanger ? "Go back" : "Cancel", isReady = () => true, submit } = options;
   // Both clicks of a double click get here if the dialog loads something first.
   const opened = [...document.querySelectorAll("dialog[open]")].find((each) => each.querySelector("h2").textContent === title);
   if (opened !== undefined) return opened;
@@ -50,8 +51,7 @@ export function openDialog(options) {
   const titleId = uniqueId("title");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const action = element("button", { type: "submit", class: isDanger ? "danger" : "primary" }, submitLabel);
-  // Jobs can be cancelled, so next to a button that destroys something, "Cancel" could mean either.
-  const cancel = element("button", { type: "button", onclick: () => dialog.close() }, isDanger ? "Go back" : "Cancel");
+  const cancel = element("button", { type: "button", onclick: () => dialog.close() }, cancelLabel);
   const heading = element("h2", { id: titleId, class: "dialog-title" }, title);
   const checking = element("p", { role: "status" });
   const actions = element("div", { class: "dialog-actions" }, hasCancel && cancel, action);

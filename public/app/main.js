@@ -2,6 +2,7 @@
 
 import { showLogin } from "./auth/login-page.js";
 import { hrefInPlaceOfOverview, maySee } from "./auth/navigation.js";
+import { loadRefusalsOf, subjectOf } from "./auth/page-subject.js";
 import { permissions } from "./auth/permissions.js";
 import { session } from "./auth/session.js";
 import { wireSignIn } from "./auth/sign-in.js";
@@ -87,6 +88,13 @@ function currentRoute() {
   if (session.isLocked) return { page: "login" };
   if (isWaiting()) return { page: "waiting" };
   const route = parseRoute(location.hash);
+  const subject = session.token === null ? null : subjectOf(route);
+  if (subject === null) permissions.forgetSubject();
+  else if (!permissions.isAbout(subject)) {
+    // If this fails, the next poll of the feed repeats it.
+    void loadRefusalsOf(subject, showRoute);
+    return { page: "waiting" };
+  }
   const otherHref = route.page === "overview" ? hrefInPlaceOfOverview() : null;
   if (otherHref === null) return route;
   history.replaceState(null, "", otherHref);

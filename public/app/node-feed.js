@@ -3,7 +3,7 @@
  * them and the token allows them. If the node does not respond, polling backs off and the last data is kept and marked as stale.
  */
 import { permissions } from "./auth/permissions.js";
-import { isLimited, withFullScope } from "./auth/scope.js";
+import { withFullScope } from "./auth/scope.js";
 import { session } from "./auth/session.js";
 import { backoffMs } from "./backoff.js";
 import { nodeNowMs } from "./node-clock.js";
@@ -26,6 +26,8 @@ export class NodeFeed {
   nodes = null;
   /** The total number of nodes, including those omitted from `nodes`. */
   nodeCount = 0;
+  /** True if the counts in `nodes` include only the token's streams. */
+  areNodesLimited = false;
   /** The last response from `/admin/activity`, with `samples` for the last ten minutes, oldest first. */
   activity = null;
   /** When the last response arrived, by the browser's clock. */
@@ -91,7 +93,12 @@ export class NodeFeed {
 
   /** Whether the token covers only some streams. */
   get isLimited() {
-    return isLimited(this.identity?.scope);
+    return permissions.isLimited;
+  }
+
+  /** Whether the node leaves out of its reports what it counts only for all streams together. */
+  get isConfined() {
+    return this.cluster?.isLimited === true || this.activity?.coveredAppends !== undefined;
   }
 
   async #poll(signal) {
@@ -109,7 +116,7 @@ export class NodeFeed {
     const last = this.activity?.samples.at(-1)?.atMs ?? 0;
     const details = [
       { name: "cluster", take: (value) => (this.cluster = value) },
-      { name: "nodes", take: (value) => ({ nodes: this.nodes, nodeCount: this.nodeCount } = value) },
+      { name: "nodes", take: (value) => ({ nodes: this.nodes, nodeCount: this.nodeCount, isLimited: this.areNodesLimited } = value) },
       { name: "activity", query: `?since=${last}`, take: (value) => this.#takeActivity(value) },
     ];
     // A token's scope never changes, so its refusals are needed only once.

@@ -33,7 +33,10 @@ test("a prefix covers what it does on the server", () => {
 });
 
 test("an operation is listed unless its group is", () => {
-  expect(describeAbilities({ groups: { stream: { read: true } }, ops: ["head", "append"] })).toEqual(["Read streams", "append"]);
+  expect(describeAbilities({ streams: [], groups: { stream: { read: true } }, ops: ["head", "append"] })).toEqual([
+    "Read streams",
+    "append",
+  ]);
   expect(describeAbilities(ROOT_SCOPE)).toEqual(["Everything"]);
 });
 

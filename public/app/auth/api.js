@@ -27,6 +27,11 @@ export async function listTokens(signal) {
   return (await sendForJson("/admin/tokens", { signal })).value.tokens.map(withFullScope);
 }
 
+/** Returns `{ id, scope, limits?, streamRights }`, or rejects as `issueToken` would. It issues nothing. */
+export async function previewToken(id, scope) {
+  return withFullScope((await sendForJson("/admin/token-preview", post({ id, scope }))).value);
+}
+
 /** Returns `{ id, token }`. */
 export async function issueToken(id, scope) {
   return (await sendForJson("/admin/tokens", post({ id, scope }))).value;

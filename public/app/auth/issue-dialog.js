@@ -1,12 +1,13 @@
 /** The form that issues a token. It offers only what the user's own token has, because a new token cannot be wider. */
 
-import { openDialog } from "../dialogs.js";
-import { element, field, setText } from "../dom.js";
+import { openDialog, STAY_OPEN } from "../dialogs.js";
+import { element, field, setText, withDraftKey } from "../dom.js";
 import { formatInstant } from "../format.js";
-import { issueToken } from "./api.js";
+import { issueToken, previewToken } from "./api.js";
 import { checkbox, checkboxGroup, chosen } from "./checkboxes.js";
 import { makeFurtherStreams } from "./further-streams.js";
 import { makeLimitFields } from "./limits.js";
+import { openReviewDialog } from "./review-dialog.js";
 import { isNarrowed, ROLES, scopeOfRole } from "./roles.js";
 import {
   ABILITIES,
@@ -52,6 +53,7 @@ export function openIssueDialog(own, onIssued) {
     checkbox(audience, label, own.audiences.includes(audience), audience === "pico" || audience === "durable_streams"),
   );
   const autoPrefix = checkbox(true, "Stream names are relative to the prefix", true, false, "Needs exactly one prefix under Streams.");
+  withDraftKey(autoPrefix.input, "Automatic prefix");
   const expiry = expirySelect(own.expiresAtMs);
   const limits = makeLimitFields(own.limits);
   const tokensField = field("Tokens that it manages", tokens, matcherHint("id", own.tokens));
@@ -124,9 +126,17 @@ export function openIssueDialog(own, onIssued) {
     const groups = parseMatchers(consumerGroups.value);
     const rights = role.value === "" ? readOwnChoices() : readRole();
     const scope = { ...rights, ...(groups.length > 0 && { consumerGroups: groups }), expiresAtMs, limits: limits.read() };
-    onIssued(await issueToken(id.value.trim(), scope));
+    const preview = await previewToken(id.value.trim(), scope);
+    const issue = async () => {
+      onIssued(await issueToken(preview.id, scope));
+      dialog.close();
+    };
+    // The user may have dismissed the form while the node was reading it.
+    if (!dialog.open) throw new Error("The token was not issued.");
+    openReviewDialog(preview, issue);
+    return STAY_OPEN;
   };
-  openDialog({ title: "Issue a token", content, submitLabel: "Issue", isReady: () => id.value.trim() !== "", submit });
+  const dialog = openDialog({ title: "Issue a token", content, submitLabel: "Review", isReady: () => id.value.trim() !== "", submit });
 }
 
 function roleSelect(own) {

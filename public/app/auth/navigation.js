@@ -4,7 +4,7 @@ import { permissions, REQUESTS } from "./permissions.js";
 /** A page is of use if the token may send any of its requests. Without a list, a stream can still be opened by its name. */
 const PAGE_REQUESTS = {
   overview: [REQUESTS.viewCluster, REQUESTS.listNodes],
-  streams: [REQUESTS.listStreams, REQUESTS.readStream],
+  streams: [REQUESTS.listStreams, REQUESTS.readStream, REQUESTS.append],
   queues: [REQUESTS.listQueues],
   groups: [REQUESTS.listGroups],
   subscriptions: [REQUESTS.listSubscriptions],

@@ -1,8 +1,7 @@
 /**
- * What this tab's token may do. The node lists the requests that it would refuse, so no permission is stated here: only which request
- * each action sends, and which streams the token covers. Without auth, nothing is refused.
+ * What this tab's token may do. The node lists the requests that it would refuse: on anything, and on the stream, queue, group or
+ * subscription that the page is about. So no rule is stated here, only which request each action sends. Without auth, nothing is refused.
  */
-import { formatMatcher, isLimited, toTextMatchers } from "./scope.js";
 
 const STREAM = "/pico/{name}";
 const QUEUE = "/pico/_sys/queues/{queue}";
@@ -19,6 +18,7 @@ export const REQUESTS = {
   revokeToken: "DELETE /admin/tokens/{id}",
   listStreams: "GET /admin/catalog",
   readStream: `GET ${STREAM}`,
+  describeStream: `HEAD ${STREAM}`,
   createStream: `PUT ${STREAM}`,
   append: `POST ${STREAM}`,
   closeStream: `POST ${STREAM} close`,
@@ -59,99 +59,98 @@ export const REQUESTS = {
 
 /** Matches the paths of the Pico protocol that are a stream's name, and not a route. */
 const STREAM_PATH = /^\/pico(?!\/_(?:sys|streams|groups)(?:\/|$))(\/.*)$/s;
-const NAMED_STREAM_PATH = /^\/pico\/(?:_streams|_sys\/search|_sys\/topics)(\/.*)$/s;
-const INSPECTION_PATH = /^\/admin\/streams(\/.*)$/s;
-/** A queue or group whose name begins with a slash belongs to the tokens that cover that name. */
-const OWNED_NAME_PATH = /^\/pico\/(?:_sys\/queues|_groups)\/(%2F[^/]*)/;
-const SUBSCRIPTION_PATH = /^\/pico\/_sys\/subscriptions\/./;
 
 class Permissions {
-  /** The reason for each refused request, or null until the node has listed them. */
-  #refusals = null;
-  /** The same as `{ method, pattern, reason }`, for the requests that only read. */
-  #refusedReads = [];
-  /** Its prefixes are plain text. */
-  #scope = null;
-  #isLimited = false;
-
-  get isLimited() {
-    return this.#isLimited;
-  }
+  /** Changes whenever all that was learned is dropped. */
+  generation = 0;
+  /** Whether the token sees only some streams, so that lists leave out the others. */
+  isLimited = false;
+  /** Each of the token's streams, with the operations on it. */
+  streamRights = [];
+  /** The requests that are refused whatever they name, or null until the node has listed them. */
+  #everywhere = null;
+  /** `{ kind, name, refusals }` for the page's subject, or null. */
+  #subject = null;
 
   get areKnown() {
-    return this.#refusals !== null;
+    return this.#everywhere !== null;
   }
 
   /** Takes the response from `/admin/identity`. */
-  learn({ scope, refusals = {} }) {
-    this.#scope = { autoPrefixStreams: scope.autoPrefixStreams, streams: toTextMatchers(scope.streams) };
-    this.#isLimited = isLimited(scope);
-    this.#refusals = refusals;
-    this.#refusedReads = Object.entries(refusals).flatMap(([request, reason]) => {
+  learn({ refusals = {}, streamRights = [], isLimited = false }) {
+    this.#everywhere = new Refusals(refusals);
+    this.streamRights = streamRights;
+    this.isLimited = isLimited;
+  }
+
+  /** Takes the refusals from `/admin/refusals`. */
+  learnSubject({ kind, name }, refusals) {
+    this.#subject = { kind, name, refusals: new Refusals(refusals) };
+  }
+
+  isAbout({ kind, name }) {
+    return this.#subject?.kind === kind && this.#subject.name === name;
+  }
+
+  forgetSubject() {
+    this.#subject = null;
+  }
+
+  forget() {
+    this.generation += 1;
+    this.isLimited = false;
+    this.streamRights = [];
+    this.#everywhere = null;
+    this.#subject = null;
+  }
+
+  /** Returns why a request of `REQUESTS` would be refused, or null. A request of the kind of the page's subject is about that subject. */
+  refusalOf(request) {
+    return this.#everywhere?.reasonFor(request) ?? this.#subject?.refusals.reasonFor(request) ?? null;
+  }
+
+  /** Returns why a `GET` or `HEAD` would be refused, or null if only the node can tell. */
+  refusalOfRead(method, target) {
+    const [pathname, query] = target.split("?");
+    const everywhere = this.#everywhere?.findRead(method, pathname) ?? null;
+    if (everywhere !== null) return everywhere.reason;
+    const found = this.#subject?.refusals.findRead(method, pathname) ?? null;
+    if (found === null) return null;
+    const name = this.#subject.kind === "root" ? (new URLSearchParams(query).get("root") ?? "") : found.name;
+    return name === this.#subject.name ? found.reason : null;
+  }
+}
+
+class Refusals {
+  #reasons;
+  /** `{ method, pattern, reason }` for each request that only reads. */
+  #reads;
+
+  /** `reasons` is by request. */
+  constructor(reasons) {
+    this.#reasons = reasons;
+    this.#reads = Object.entries(reasons).flatMap(([request, reason]) => {
       const [method, path] = request.split(" ");
       return method === "GET" || method === "HEAD" ? [{ method, pattern: patternOf(path), reason }] : [];
     });
   }
 
-  forget() {
-    this.#scope = null;
-    this.#isLimited = false;
-    this.#refusals = null;
-    this.#refusedReads = [];
+  reasonFor(request) {
+    return this.#reasons[request] ?? null;
   }
 
-  /** Returns why a request of `REQUESTS` would be refused, or null. It may concern one `stream`, or all streams with a `prefix`. */
-  refusalOf(request, { stream, prefix } = {}) {
-    const reason = this.#refusals?.[request] ?? null;
-    if (reason !== null) return reason;
-    if (stream !== undefined) return this.#refusalOfName(stream);
-    return prefix === undefined || this.#scope?.autoPrefixStreams ? null : this.#refusalOfPrefix(prefix);
-  }
-
-  /** Returns why the token may see no stream with this prefix, or null if it may see some. */
-  refusalOfAllUnder(prefix) {
-    if (this.#scope === null || this.#scope.autoPrefixStreams) return null;
-    const coversSome = this.#scope.streams.some((matcher) => (matcher.prefix ?? matcher.exact).startsWith(prefix));
-    return coversSome ? null : this.#refusalOfPrefix(prefix);
-  }
-
-  /** Returns why a `GET` or `HEAD` would be refused, or null if only the node can tell. */
-  refusalOfRead(method, target) {
-    if (this.#scope === null) return null;
-    const [pathname, query] = target.split("?");
-    const refused = this.#refusedReads.find((each) => each.method === method && each.pattern.test(pathname));
-    if (refused !== undefined) return refused.reason;
-    if (SUBSCRIPTION_PATH.test(pathname)) return this.#refusalOfPrefix(`${new URLSearchParams(query).get("root") ?? ""}/`);
-    const [, inspected] = INSPECTION_PATH.exec(pathname) ?? [];
-    // A token that names no stream may inspect all.
-    if (inspected !== undefined) return this.#scope.streams.length === 0 ? null : this.#refusalOfAbsolute(decodeURIComponent(inspected));
-    const [, name] = STREAM_PATH.exec(pathname) ?? NAMED_STREAM_PATH.exec(pathname) ?? OWNED_NAME_PATH.exec(pathname) ?? [];
-    return name === undefined ? null : this.#refusalOfName(decodeURIComponent(name));
-  }
-
-  /** With an automatic prefix, every name in the Pico protocol is one of the token's own. */
-  #refusalOfName(name) {
-    return this.#scope === null || this.#scope.autoPrefixStreams ? null : this.#refusalOfAbsolute(name);
-  }
-
-  #refusalOfAbsolute(name) {
-    const isCovered = this.#scope.streams.some(({ prefix, exact }) => (prefix === undefined ? name === exact : name.startsWith(prefix)));
-    return isCovered ? null : this.#notCovered(name);
-  }
-
-  #refusalOfPrefix(wanted) {
-    const isCovered = this.#scope?.streams.some(({ prefix }) => prefix !== undefined && wanted.startsWith(prefix)) ?? true;
-    return isCovered ? null : this.#notCovered(`the prefix ${wanted}`);
-  }
-
-  #notCovered(what) {
-    return `your token does not cover ${what} (it covers ${this.#scope.streams.map(formatMatcher).join(", ") || "no stream"})`;
+  /** Returns the `reason` for a refused read, and the first `name` in its path, or null. */
+  findRead(method, pathname) {
+    const found = this.#reads.find((each) => each.method === method && each.pattern.test(pathname));
+    if (found === undefined) return null;
+    const [, name = ""] = found.pattern.exec(pathname);
+    return { reason: found.reason, name: decodeURIComponent(name) };
   }
 }
 
-/** Only a stream's name has slashes. */
+/** Captures each parameter of the path. Only a stream's name has slashes. */
 function patternOf(path) {
-  return path === STREAM ? STREAM_PATH : new RegExp(`^${path.replace("{name}", ".*").replace(/\{\w+\}/g, "[^/]*")}$`, "s");
+  return path === STREAM ? STREAM_PATH : new RegExp(`^${path.replace("/{name}", "(/.*)").replace(/\{\w+\}/g, "([^/]*)")}$`, "s");
 }
 
 export const permissions = new Permissions();

@@ -5,9 +5,9 @@
 import { showToast } from "../dialogs.js";
 import { permissions } from "./permissions.js";
 
-/** Takes the arguments of `permissions.refusalOf`, and returns the button. Call it again if the button's request changes. */
-export function restrict(button, request, target) {
-  const reason = permissions.refusalOf(request, target);
+/** Takes each of `REQUESTS` that the action sends, and returns the button. Call it again if those change. */
+export function restrict(button, ...requests) {
+  const reason = requests.map((request) => permissions.refusalOf(request)).find((each) => each !== null) ?? null;
   if (reason !== null) {
     button.ariaDisabled = "true";
     button.title = `Not permitted: ${reason}.`;

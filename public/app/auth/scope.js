@@ -22,12 +22,6 @@ export function hasAbility({ groups }, { group, kind }) {
   return groups[group]?.[kind] === true;
 }
 
-/** Whether the scope covers only some streams, so that lists leave out the others. */
-export function isLimited(scope) {
-  const streams = toTextMatchers(scope?.streams ?? []);
-  return streams.length > 0 && !streams.some(({ prefix }) => prefix === "" || prefix === "/");
-}
-
 /** Whether the scope allows the operation on anything. */
 export function allows(scope, operation) {
   if (scope.streams.some(({ ops }) => ops?.includes(operation))) return true;
@@ -42,13 +36,17 @@ export function mayPassOn(scope, ability) {
 }
 
 export function describeAbilities(scope) {
-  const granted = ABILITIES.filter((ability) => hasAbility(scope, ability));
+  // If the streams differ in their operations, those of the scope are true of only some.
+  const isByStream = scope.streams.some(({ ops }) => ops !== undefined);
+  const granted = ABILITIES.filter((ability) => hasAbility(scope, ability) && !(isByStream && ability.group === "stream"));
   if (granted.length === ABILITIES.length) return ["Everything"];
-  const shared = [
+  const isNamed = (operation) =>
+    granted.some(({ ops }) => ops.includes(operation)) || (isByStream && STREAM_OPERATIONS.includes(operation));
+  return [
+    ...(isByStream ? ["Those of each stream"] : []),
     ...granted.map(({ label }) => label),
-    ...scope.ops.filter((operation) => !granted.some(({ ops }) => ops.includes(operation))),
+    ...scope.ops.filter((operation) => !isNamed(operation)),
   ];
-  return shared.length === 0 ? ["Those of each stream"] : shared;
 }
 
 /** Takes a listed token or an identity, and returns it with its whole scope as `scope`. */
@@ -78,7 +76,7 @@ export function formatMatcher(matcher) {
 export function formatNames(matchers) {
   const format = (matcher) => {
     const names = toTextMatchers([matcher]).map(formatMatcher).join(", ");
-    return matcher.ops === undefined ? names : `${names} (only ${matcher.ops.join(", ")})`;
+    return matcher.ops === undefined ? names : `${names} (${matcher.ops.join(", ") || "nothing"})`;
   };
   return matchers.map(format).join(", ");
 }

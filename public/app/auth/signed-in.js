@@ -2,11 +2,9 @@
 
 import { openDialog, showToast } from "../dialogs.js";
 import { element, setText } from "../dom.js";
-import { formatInstant } from "../format.js";
 import { definitionList } from "../pages/details-view.js";
-import { describeLimits } from "./limits.js";
-import { roleLabelOf } from "./roles.js";
-import { describeAbilities, formatNames } from "./scope.js";
+import { permissions } from "./permissions.js";
+import { rightsTable, scopeFacts } from "./rights-table.js";
 import { session } from "./session.js";
 
 /** Returns a function that shows the feed's identity. */
@@ -34,17 +32,7 @@ export function wireLogOut(button) {
 }
 
 function openIdentityDialog({ id, subject = null, user = null, scope, limits }) {
-  const rows = [
-    ["User", user],
-    ["Subject", subject],
-    ["Token", id],
-    ["Role", roleLabelOf(scope)],
-    ["Permissions", describeAbilities(scope).join(", ")],
-    ["Streams", formatNames(scope.streams) || "none named"],
-    ["Consumer groups", scope.consumerGroups === undefined ? null : formatNames(scope.consumerGroups) || "none"],
-    ["Limits", describeLimits(limits).join(", ") || null],
-    ["Expires", scope.expiresAtMs === null ? "never" : formatInstant(scope.expiresAtMs)],
-  ];
-  const content = element("div", {}, definitionList(rows.filter(([, value]) => value !== null)));
+  const rows = [["User", user], ["Subject", subject], ["Token", id], ...scopeFacts(scope, limits)];
+  const content = element("div", {}, definitionList(rows.filter(([, value]) => value !== null)), rightsTable(permissions.streamRights));
   openDialog({ title: "Your token", content, submitLabel: "Close", hasCancel: false, submit: () => {} });
 }

@@ -115,7 +115,11 @@ function secretPanel({ id, token }) {
   return panel;
 }
 
-function tokenRow({ id, scope, limits, createdAtMs, issuedBy, countsAgainst, usage, usageLines }, identity, onRevoked) {
+function tokenRow(
+  { id, scope, streamRights = scope.streams, limits, createdAtMs, issuedBy, countsAgainst, usage, usageLines },
+  identity,
+  onRevoked,
+) {
   const isOwn = id === identity.id;
   const managed = scope.tokens.length === 0 ? null : `on the tokens ${scope.tokens.map(formatMatcher).join(", ")}`;
   const note = (text) => (text === null ? null : element("p", { class: "hint" }, text));
@@ -125,7 +129,7 @@ function tokenRow({ id, scope, limits, createdAtMs, issuedBy, countsAgainst, usa
   const cells = [
     [role && element("p", {}, element("strong", {}, role)), describeAbilities(scope).join(", "), note(managed)],
     [
-      scope.streams.length === 0 ? "none named" : scope.streams.map((matcher) => element("p", { class: "mono" }, formatNames([matcher]))),
+      scope.streams.length === 0 ? "none named" : streamRights.map((matcher) => element("p", { class: "mono" }, formatNames([matcher]))),
       note(scope.consumerGroups === undefined ? null : `consumer groups: ${formatNames(scope.consumerGroups) || "none"}`),
       note(scope.autoPrefixStreams ? "names are relative" : null),
     ].flat(),

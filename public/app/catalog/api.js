@@ -10,7 +10,7 @@ const TOTALS_EVERY = 3;
 const SCANNED_MAX = 1_000_000;
 
 /**
- * Returns `{ items, next?, scanned }`. The node examines a limited number of names per request, so a search may take several.
+ * Returns `{ items, next?, scanned, isLimited? }`. The node examines a limited number of names per request, so a search may take several.
  * `onProgress` receives the incomplete page after each but the last.
  */
 export async function readCatalog({ prefix, search, isFlat, cursor, sort }, signal, onProgress) {
@@ -21,7 +21,12 @@ export async function readCatalog({ prefix, search, isFlat, cursor, sort }, sign
     const limit = Math.min(PAGE_ITEMS, itemsMax - page.items.length);
     const query = encodeQuery({ prefix, search, folders, groupOutputs: true, cursor: page.next, limit });
     const { value } = await sendForJson(`/admin/catalog${query}`, { signal });
-    page = { items: [...page.items, ...value.items], next: value.next ?? undefined, scanned: page.scanned + value.scanned };
+    page = {
+      items: [...page.items, ...value.items],
+      next: value.next ?? undefined,
+      scanned: page.scanned + value.scanned,
+      isLimited: value.isLimited,
+    };
     if (page.next === undefined || page.items.length === itemsMax || page.scanned >= SCANNED_MAX) return page;
     onProgress(page);
   }

@@ -2,9 +2,9 @@
  * The stream list, in byte order or sorted by a column, one page at a time. The folder, the search and the cursor are in the URL; the cursors of earlier
  * pages are in the history entry.
  */
-import { REQUESTS } from "../auth/permissions.js";
+import { permissions, REQUESTS } from "../auth/permissions.js";
 import { restrict } from "../auth/restrict.js";
-import { formatNames } from "../auth/scope.js";
+import { rightsTable } from "../auth/rights-table.js";
 import { openCreateDialog } from "../create-dialog.js";
 import { choiceRow, element, field, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
@@ -24,6 +24,8 @@ const LAYOUTS = [
 ];
 /** A page that took this many names to find is not refreshed on a timer. */
 const REFRESHED_SCAN_MAX = 100_000;
+
+const LIMITED_NOTE = ". Those that your token may not list are left out";
 
 const hrefOf = ({ prefix, search, isFlat, sort, cursor }) => streamsHref({ prefix, search, flat: isFlat ? 1 : null, sort, cursor });
 
@@ -65,7 +67,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
     table.hidden = items.length === 0;
   };
   const showEmpty = () => {
-    const key = [shown.route, shown.next, feed.cluster?.advertisedAddress, feed.identity];
+    const key = [shown.route, shown.next, shown.isLimited, feed.cluster?.advertisedAddress, feed.identity];
     renderWhenChanged(empty, key, () => emptyState(shown.route, shown, feed, navigate));
   };
   const showProgress = ({ items, scanned }) => {
@@ -80,7 +82,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
     showRows(page.items);
     empty.hidden = page.items.length > 0;
     if (!empty.hidden) showEmpty();
-    setText(status, empty.hidden ? listText(page, current) : "");
+    setText(status, empty.hidden ? `${listText(page, current)}${page.isLimited ? LIMITED_NOTE : ""}` : "");
     pager.show(current, page.next);
   };
   const fetchPage = (request) => readCatalog(current, request, showProgress);
@@ -142,7 +144,19 @@ function listText({ items, next }, { prefix, search, cursor, sort }) {
   return `${text}${isRoot(prefix) ? "" : ` in ${prefix}`}${cursor === "" && next === undefined ? "" : ` on this page${sort === "" ? "" : ", which alone is sorted"}`}`;
 }
 
-function emptyState(route, { next, scanned }, feed, navigate) {
+/** There may well be streams, which the token may even use. */
+function noneListed({ prefix, search }, navigate) {
+  const where = isRoot(prefix) ? [] : [" under ", element("code", {}, prefix)];
+  const matching = search === "" ? [] : [" whose name contains ", element("code", {}, search)];
+  return [
+    element("h2", {}, "Found no stream", where, matching, " that your token may list"),
+    element("p", {}, "There may be streams that it may not list. You can open one by its name."),
+    rightsTable(permissions.streamRights) ?? "",
+    openByNameForm(navigate),
+  ];
+}
+
+function emptyState(route, { next, scanned, isLimited }, feed, navigate) {
   const { prefix, search, cursor } = route;
   const create = element("button", { type: "button", onclick: () => openCreateDialog(prefix, navigate) }, "Create one here");
   restrict(create, REQUESTS.createStream);
@@ -152,6 +166,7 @@ function emptyState(route, { next, scanned }, feed, navigate) {
   if (cursor !== "") {
     return [element("h2", {}, "No more streams"), element("a", { href: hrefOf({ ...route, cursor: "" }) }, "First page")];
   }
+  if (isLimited) return noneListed(route, navigate);
   if (search !== "") {
     const everywhere = isRoot(prefix) ? [] : [element("a", { href: streamsHref({ search }) }, "Search all folders")];
     return [
@@ -166,11 +181,6 @@ function emptyState(route, { next, scanned }, feed, navigate) {
       element("p", {}, "Names are case-sensitive and begin with a slash."),
       create,
     ];
-  }
-  const covered = feed.identity?.scope.streams;
-  if (covered?.some((matcher) => isRoot(matcher.prefix)) === false) {
-    const names = formatNames(covered) || "no stream";
-    return [element("h2", {}, "No streams for this token"), element("p", {}, `It covers ${names}.`)];
   }
   return [
     element("h2", {}, "No streams yet"),

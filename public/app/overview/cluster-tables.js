@@ -23,13 +23,13 @@ export function makeNodes() {
   const panel = tablePanel("Nodes", ["Id", "Address", "State", ...STAT_COLUMNS], body, "nodes-table");
   const omittedNote = element("p", { class: "empty-line", hidden: true });
   panel.node.append(omittedNote);
-  const show = ({ nodes, nodeCount, denials }) => {
+  const show = ({ nodes, nodeCount, areNodesLimited, denials }) => {
     if (denials.has("nodes")) panel.showEmpty(denials.get("nodes"));
     if (nodes === null) return;
     // A node's own count includes partitions and internal streams, so it would contradict the tile "Streams".
     const ownedCount = nodes.reduce((sum, { openingCount }) => sum + openingCount, 0);
     const shareOf = ({ openingCount }) => (ownedCount === 0 ? NO_VALUE : formatPercent(openingCount / ownedCount));
-    const rows = nodes.map((node) => [node, stateOf(node), heartbeatText(node), shareOf(node)]);
+    const rows = nodes.map((node) => [node, stateOf(node, areNodesLimited), heartbeatText(node), shareOf(node)]);
     const shown = rows.map(([{ heartbeatAgeMs, appliedIndex, ...rest }, state, heartbeat]) => [rest, state, heartbeat]);
     renderWhenChanged(body, shown, () => rows.map(nodeRow));
     panel.showEmpty(nodes.length === 0 ? "No node is registered yet." : null);
@@ -67,7 +67,7 @@ function nodeRow([node, { state, label }, heartbeat, share]) {
 }
 
 /** Returns a node's status colour and label. */
-export function stateOf({ state, heartbeatAgeMs, recoveringNode, slots, openingCount, unreachableFrom = [] }) {
+export function stateOf({ state, heartbeatAgeMs, recoveringNode, slots, openingCount, unreachableFrom = [] }, isLimited = false) {
   if (state === "fenced") return { state: "bad", label: "being recovered" };
   if (state !== "live") return { state: "quiet", label: state };
   if (heartbeatAgeMs !== null && heartbeatAgeMs >= UNRESPONSIVE_MS) return { state: "warn", label: "unresponsive" };
@@ -75,6 +75,8 @@ export function stateOf({ state, heartbeatAgeMs, recoveringNode, slots, openingC
   if (unreachableFrom.length > 1) return { state: "bad", label: `unreachable from ${unreachableFrom.length} nodes` };
   if (recoveringNode !== null) return { state: "warn", label: `recovering node ${recoveringNode}` };
   if (slots > 0) return { state: "good", label: "live" };
+  // The node may still have streams that the token does not cover.
+  if (isLimited) return { state: "warn", label: "takes no streams" };
   // If the node is stopped before it is drained, its remaining streams need a takeover.
   return { state: "warn", label: openingCount === 0 ? "drained" : "draining" };
 }
@@ -131,11 +133,11 @@ export function makeHistory(allClear) {
 }
 
 /** Merges failovers and moves into one list, newest first. */
-export function historyOf({ failovers, moves }) {
+export function historyOf({ failovers, moves, isLimited = false }) {
   const events = [
     ...failovers.map((event) => ({
       atMs: event.fencedAtMs,
-      label: failoverText(event),
+      label: failoverText(event, isLimited),
       state: event.recoveredAtMs === null ? "bad" : "good",
     })),
     ...moves.map(({ fromNode, toNode, streamCount, lastAtMs }) => ({
@@ -147,12 +149,12 @@ export function historyOf({ failovers, moves }) {
   return events.sort((left, right) => right.atMs - left.atMs);
 }
 
-function failoverText({ nodeId, streamCount, fencedByNode, fencedAtMs, recoveredAtMs, heirNode }) {
+function failoverText({ nodeId, streamCount, fencedByNode, fencedAtMs, recoveredAtMs, heirNode }, isLimited) {
   const isRestart = fencedByNode === nodeId;
   const cause = isRestart
     ? `Node ${nodeId} was restarted after a crash`
     : `Node ${nodeId} stopped responding and was fenced by node ${fencedByNode}`;
-  const streams = formatNumberOf(streamCount, "stream");
+  const streams = isLimited ? "its streams" : formatNumberOf(streamCount, "stream");
   if (recoveredAtMs === null) return `${cause}; ${streams} being recovered`;
   const by = heirNode === null ? "" : ` by node ${heirNode}`;
   return `${cause}; ${streams} recovered${by} in ${formatDuration(Math.max(0, recoveredAtMs - fencedAtMs))}`;

@@ -22,7 +22,8 @@ import { makeTiles, STATS, STORAGE, SUMMARY } from "./tiles.js";
 import { makeCharts } from "./traffic-charts.js";
 import { makeTransactions } from "./transactions.js";
 
-const LIMITED = "Your token covers only some streams, so the queues, groups and acts of the others are left out.";
+const LIMITED =
+  "Your token covers only some streams, so the queues, groups and acts of the others are left out. So are the totals of all streams.";
 
 export function showOverview(root, _route, { feed, signal }) {
   const headline = element("p", { class: "headline" });
@@ -57,14 +58,15 @@ export function showOverview(root, _route, { feed, signal }) {
     acts: makeRecentActs(signal, allClear),
   };
   const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions, transactions, outbox } = tables;
+  const traffic = element(
+    "section",
+    { class: "charts", "aria-label": "Traffic in the last ten minutes" },
+    charts.map(({ node }) => node),
+  );
   const sections = [
     element("section", { class: "tiles", "aria-label": "Summary" }, summary.nodes),
     element("div", { class: "panel-column overview-row" }, jobs.node, allClear.node),
-    element(
-      "section",
-      { class: "charts", "aria-label": "Traffic in the last ten minutes" },
-      charts.map(({ node }) => node),
-    ),
+    traffic,
     element("div", { class: "panels overview-row" }, backlogs),
     element("div", { class: "panels overview-row" }, busiest.node, errors.node),
     element("div", { class: "panel-column overview-row" }, transactions.node, outbox.node, tables.acts.node),
@@ -88,11 +90,12 @@ export function showOverview(root, _route, { feed, signal }) {
     denied.hidden = !feed.denials.has("cluster");
     setText(denied, feed.denials.get("cluster") ?? "");
     for (const section of sections) section.hidden = !denied.hidden && section !== nodes.node;
+    traffic.hidden ||= feed.isConfined;
     for (const tiles of [summary, storage, stats]) tiles.show(feed);
-    if (feed.activity !== null && feed.link !== "stale")
+    if (feed.activity !== null && !feed.isConfined && feed.link !== "stale")
       for (const chart of charts) chart.show(feed.activity.samples, feed.nodeNowMs, feed.activity.startedAtMs);
     for (const table of Object.values(tables)) table.show(feed, report);
-    setTokenGap(feed.isLimited && denied.hidden ? LIMITED : null);
+    setTokenGap(feed.isConfined && denied.hidden ? LIMITED : null);
   };
   feed.listenToAll(show, signal);
   show();

@@ -10,7 +10,7 @@ export function makeSubscriptions() {
     const parts = withThisNode(report, feed).map(({ subscriptions }) => subscriptions);
     const failing = parts.flatMap((part) => part.failing);
     const failingCount = parts.reduce((sum, part) => sum + part.failingCount, 0);
-    const total = `Failing in all${feed.isLimited ? ", with those that your token does not cover" : ""}: ${formatNumberOf(failingCount, "subscription")}`;
+    const total = `Failing in all: ${formatNumberOf(failingCount, "subscription")}`;
     renderWhenChanged(alert, [failing, total], () => [
       ...failing.map(failureLine),
       ...(failingCount > failing.length ? [element("li", {}, total)] : []),

@@ -9,6 +9,10 @@ export function makeThisNode() {
   const show = ({ cluster, activity }) => {
     if (cluster === null) return;
     const { snapshot } = cluster;
+    const totals = [
+      ["Uploads", uploadText(activity)],
+      ["Block cache", activity === null ? NO_VALUE : blockCacheText(activity.caches.block)],
+    ];
     const rows = [
       ["Stream listener", cluster.advertisedAddress],
       ["Node epoch", String(cluster.nodeEpoch)],
@@ -20,8 +24,7 @@ export function makeThisNode() {
       ],
       ["Last scrub", scrubSummary(cluster.scrub)],
       ["Subscriptions", subscriptionsText(activity?.subscriptions)],
-      ["Uploads", uploadText(activity)],
-      ["Block cache", activity === null ? NO_VALUE : blockCacheText(activity.caches.block)],
+      ...(cluster.isLimited ? [] : totals),
     ];
     renderWhenChanged(list, rows, () => rows.map(([term, value]) => element("div", {}, element("dt", {}, term), element("dd", {}, value))));
   };

@@ -6,11 +6,15 @@ import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, for
 const RATE_SAMPLES = 5;
 /** A disk is low once less than this share is left for new data, as in the alert `PicoDiskLow`. */
 const DISK_LOW_SHARE = 0.1;
+const OF_ALL_STREAMS = "of all streams";
 
-/** Each tile is a label and a function of the feed that returns `{ value, note, share?, state? }`, or null before data arrives. */
+/**
+ * Each tile is a label and a function of the feed that returns `{ value, note, share?, state? }`, or null before data arrives. A third member
+ * marks a total of all streams, which a token that covers only some does not get.
+ */
 export const SUMMARY = [
   ["Streams", ({ cluster }) => cluster && streamsTile(cluster)],
-  ["Records appended", ({ activity }) => activity && appendTile(activity.samples)],
+  ["Records appended", ({ activity }) => activity && appendTile(activity)],
   [
     "Live readers",
     ({ activity }) =>
@@ -18,6 +22,7 @@ export const SUMMARY = [
         value: formatCount(activity.readers.longPoll + activity.readers.sse),
         note: `${formatCount(activity.readers.sse)} SSE, ${formatCount(activity.readers.longPoll)} long poll`,
       },
+    OF_ALL_STREAMS,
   ],
   [
     "Rejected or failed",
@@ -29,13 +34,14 @@ export const SUMMARY = [
         rejected + failed === 0 ? "in the last 10 min" : `${formatCount(rejected)} rejected, ${formatCount(failed)} failed in 10 min`;
       return { value: formatCount(rejected + failed), note, state: failed > 0 ? "bad" : rejected > 0 ? "warn" : "good" };
     },
+    OF_ALL_STREAMS,
   ],
 ];
 
 export const STORAGE = [
   ["Disk space", ({ activity }) => activity && diskTile(activity.disks)],
-  ["Stored", ({ cluster }) => cluster && storedTile(cluster)],
-  ["Store requests", ({ activity }) => activity && storeTile(activity.samples)],
+  ["Stored", ({ cluster }) => cluster && storedTile(cluster), OF_ALL_STREAMS],
+  ["Store requests", ({ activity }) => activity && storeTile(activity.samples), OF_ALL_STREAMS],
   [
     "Write-ahead log",
     ({ activity }) => {
@@ -44,6 +50,7 @@ export const STORAGE = [
       const tile = usageTile(walBytes, walBytesMax);
       return isStalled ? { ...tile, state: "bad", note: "stalled: appends are rejected" } : tile;
     },
+    OF_ALL_STREAMS,
   ],
   [
     "Waiting for upload",
@@ -53,6 +60,7 @@ export const STORAGE = [
       const tile = usageTile(unuploadedBytes, walBytesMax);
       return oldestAgeMs === null ? tile : { ...tile, note: `${tile.note}, oldest ${formatDuration(oldestAgeMs)}` };
     },
+    OF_ALL_STREAMS,
   ],
   [
     "Command log",
@@ -94,11 +102,11 @@ export const STATS = [
   ["Cluster", ({ cluster }) => cluster && { value: cluster.clusterId, note: "cluster id" }],
   ["Node", ({ cluster }) => cluster && { value: String(cluster.nodeId), note: "node id" }],
   ["Maintenance", ({ cluster }) => cluster && { value: leaseRole(cluster.leaseHolder), note: "this node's lease role" }],
-  ["Event loop delay", ({ activity }) => activity && loopDelay(activity.samples)],
+  ["Event loop delay", ({ activity }) => activity && loopDelay(activity.samples), OF_ALL_STREAMS],
   ["Memory", ({ activity }) => activity && memoryTile(activity.memory)],
-  ["Record cache", ({ activity }) => activity && cacheTile(activity.caches.log)],
-  ["Kafka", ({ nodes, activity }) => nodes && activity && kafkaTile(nodes, activity.kafka)],
-  ["Kafka traffic", ({ activity }) => activity && kafkaTrafficTile(activity.kafka)],
+  ["Record cache", ({ activity }) => activity && cacheTile(activity.caches.log), OF_ALL_STREAMS],
+  ["Kafka", ({ nodes, activity }) => nodes && activity && kafkaTile(nodes, activity.kafka), OF_ALL_STREAMS],
+  ["Kafka traffic", ({ activity }) => activity && kafkaTrafficTile(activity.kafka), OF_ALL_STREAMS],
 ];
 
 function memoryTile({ residentBytes, limitBytes }) {
@@ -118,8 +126,9 @@ function kafkaTrafficTile({ requests, receivedBytes, sentBytes }) {
 }
 
 /** A topic counts once, and the output of jobs does not count. */
-function streamsTile({ plainStreamCount, jobOutputCount, topicCount }) {
-  const note = topicCount === 0 ? "in the cluster" : `including ${formatNumberOf(topicCount, "topic")}`;
+function streamsTile({ plainStreamCount, jobOutputCount, topicCount, isLimited }) {
+  const topics = topicCount === 0 ? null : `including ${formatNumberOf(topicCount, "topic")}`;
+  const note = isLimited ? ["that your token covers", topics].filter(Boolean).join(", ") : (topics ?? "in the cluster");
   return { value: formatCount(plainStreamCount - jobOutputCount + topicCount), note };
 }
 
@@ -155,7 +164,11 @@ function storedTile({ levels, objectCount }) {
   return { value: formatBytes(sumOf(levels ?? [], "bytes")), note: `in ${formatNumberOf(objectCount, "data object")}` };
 }
 
-function appendTile(samples) {
+function appendTile({ samples, coveredAppends }) {
+  if (coveredAppends !== undefined) {
+    const { recordsPerSec, bytesPerSec } = coveredAppends;
+    return { value: `${formatCompact(recordsPerSec)}/s`, note: `${formatBytes(bytesPerSec)}/s of yours on this node` };
+  }
   const rate = (member) => recentRate(samples, member);
   return { value: `${formatCompact(rate("appendRecords"))}/s`, note: `${formatBytes(rate("appendBytes"))}/s on this node` };
 }
@@ -166,13 +179,14 @@ function leaseRole(isHolder) {
 }
 
 export function makeTiles(definitions) {
-  const tiles = definitions.map(([label, read]) => {
+  const tiles = definitions.map(([label, read, extent]) => {
     const value = element("p", { class: "tile-value" }, NO_VALUE);
     const note = element("p", { class: "tile-note" }, "\u00a0");
     const meter = element("div", { class: "meter", role: "meter", "aria-label": label, "aria-valuemin": "0", "aria-valuemax": "100" });
     meter.hidden = true;
     const node = element("div", { class: "panel tile" }, element("h2", {}, label), value, note, meter);
     const show = (feed) => {
+      node.hidden = extent === OF_ALL_STREAMS && feed.isConfined;
       const now = read(feed);
       if (now === null) return;
       setText(value, now.value);

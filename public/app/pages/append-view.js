@@ -1,5 +1,5 @@
 /** The Append tab. The server accepts any body, so this page checks that a JSON stream gets valid JSON. */
-import { REQUESTS } from "../auth/permissions.js";
+import { permissions, REQUESTS } from "../auth/permissions.js";
 import { restrict } from "../auth/restrict.js";
 import { showToast } from "../dialogs.js";
 import { choiceRow, element, field, setText } from "../dom.js";
@@ -13,6 +13,8 @@ import { draftOf } from "./append-drafts.js";
 
 const LINES_MAX = 10_000;
 
+const UNKNOWN_HEAD = { contentType: null, topicKind: null, isCompact: false };
+
 const INPUT_MODES = [
   ["one", "One record"],
   ["lines", "One per line"],
@@ -20,12 +22,13 @@ const INPUT_MODES = [
 ];
 
 export async function showAppendView(container, { name, stream, signal }) {
-  const head = await stream.waitForHead();
+  // A token may append to a stream without being allowed to see its state.
+  const head = permissions.refusalOf(REQUESTS.describeStream) === null ? await stream.waitForHead() : UNKNOWN_HEAD;
   if (signal.aborted) return;
   const body = element("textarea", { class: "mono", rows: "8", spellcheck: "false" });
   const key = element("input", { type: "text", class: "mono", autocomplete: "off", spellcheck: "false" });
   const headers = element("textarea", { class: "mono short", rows: "2", spellcheck: "false", placeholder: "trace-id: 4bf92f35" });
-  const button = restrict(element("button", { type: "submit", class: "primary" }, "Append"), REQUESTS.append, { stream: name });
+  const button = restrict(element("button", { type: "submit", class: "primary" }, "Append"), REQUESTS.append);
   const problem = element("p", { class: "form-problem", role: "alert" });
   const done = element("p", { class: "list-status", role: "status" });
   const note = element("p", { class: "hint" });
@@ -56,9 +59,9 @@ export async function showAppendView(container, { name, stream, signal }) {
     element("div", { class: "form-actions" }, button, done),
   );
   container.append(form);
-  const isJson = isJsonType(head.contentType);
+  const isJson = head.contentType !== null && isJsonType(head.contentType);
   const updateForm = () => {
-    const isClosed = stream.head.isClosed;
+    const isClosed = stream.head?.isClosed === true;
     // The append that has emptied the draft may be from an earlier visit to this tab.
     if (draft.body === "") body.value = "";
     button.disabled = isClosed || isSending;
@@ -85,10 +88,11 @@ export async function showAppendView(container, { name, stream, signal }) {
     try {
       const { segment, from } = await appendRecords(name, records);
       const count = formatNumberOf(records.length, "record");
-      const part = segment === null ? "" : ` of ${head.topicKind === "elastic" ? "segment" : "partition"} ${segment}`;
-      const where =
-        from === null ? [] : [" at ", element("a", { href: streamHref(name, { segment, from }) }, `offset ${formatCount(from)}${part}`)];
-      done.replaceChildren(`${count} durable`, ...where);
+      const part = segment === null ? "" : ` of ${head.topicKind === "partitioned" ? "partition" : "segment"} ${segment}`;
+      const position = `offset ${formatCount(from)}${part}`;
+      const mayRead = permissions.refusalOf(REQUESTS.readStream) === null;
+      const link = mayRead ? element("a", { href: streamHref(name, { segment, from }) }, position) : position;
+      done.replaceChildren(`${count} durable`, ...(from === null ? [] : [" at ", link]));
       showToast(`Appended ${count} to ${name}`);
       // The user may have begun the next record meanwhile.
       if (draft.body === text) draft.body = "";
@@ -108,6 +112,7 @@ export async function showAppendView(container, { name, stream, signal }) {
 
 function modeHint(mode, isJson, contentType) {
   if (mode === "base64") return "Standard base64 with padding; the bytes become one record.";
+  if (contentType === null) return "Your token may not see the stream's content type, so the text is stored without a check.";
   if (isJson)
     return mode === "lines"
       ? "This is a JSON stream: each line must be one JSON value."

@@ -1,4 +1,5 @@
 /** The Consumers tab: the groups and queues that read a stream or topic. Only they know what they read, so each one is asked. */
+import { permissions } from "../auth/permissions.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatNumberOf } from "../format.js";
 import { describeGroup, listGroups } from "../group/api.js";
@@ -92,7 +93,11 @@ function consumerPanel({ title, noun, columns, list, describe }, signal) {
     const found = rows.filter(({ summary }) => summary !== undefined);
     const failed = rows.filter(({ summary }) => summary === undefined);
     renderWhenChanged(body, found, () => found.map((row) => consumerRow(columns, row)));
-    panel.showEmpty(found.length === 0 ? `No ${noun} was found that reads it.` : null);
+    panel.showEmpty(
+      found.length === 0
+        ? `No ${noun} was found that reads it${permissions.isLimited ? ", among those that your token covers" : ""}.`
+        : null,
+    );
     const notes = [
       cursor === undefined ? "" : `Searched ${formatNumberOf(asked.size, noun)} so far.`,
       failed.length === 0 ? "" : `${formatNumberOf(failed.length, noun)} could not be asked: ${failed[0].problem}`,

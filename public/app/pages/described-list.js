@@ -2,6 +2,7 @@
  * A list whose rows each need a request of their own, such as groups. In the node's order, it shows a page of names at once, and fills in
  * the rows. In any other, it lists all names and ranks them, and the route's cursor is the number of rows before the page.
  */
+import { permissions } from "../auth/permissions.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { mapLimited } from "../map-limited.js";
 import { errorMessage, waitingOutLimits } from "../requests.js";
@@ -67,7 +68,7 @@ export function makeDescribedList({ noun, columns, list, describe, hrefOf, statu
     showRows();
     table.hidden = isEmpty;
     empty.hidden = !isEmpty;
-    if (isEmpty) renderWhenChanged(empty, current, () => emptyState(current));
+    if (isEmpty) renderWhenChanged(empty, current, () => [...emptyState(current), ...limitedNote(noun)]);
     setText(status, isEmpty ? "" : statusText({ items: page.rows, next: page.next }, current));
     note.show(page.coverage);
     pager.show(current, page.next);
@@ -155,4 +156,8 @@ function tableRow([first, ...others], row) {
           element("td", { class: isText ? null : "number", "data-cell": key, "data-label": label }, cell(row)),
         );
   return element("tr", {}, element("th", { scope: "row" }, first.cell(row)), cells);
+}
+
+function limitedNote(noun) {
+  return permissions.isLimited ? [element("p", {}, `Any ${noun} that your token does not cover is left out.`)] : [];
 }

@@ -51,17 +51,23 @@ function expiry(atMs, ttlSeconds) {
 }
 
 /** Shows the fork source, this stream and its forks as a tree. */
-function forkTree(name, { fork, forks }) {
-  if (fork === null && forks.count === 0) return element("p", { class: "empty-line" }, "This stream is not a fork and has no forks.");
+function forkTree(name, { fork, forks, hasHiddenForks = false }) {
+  const hasForks = forks.count > 0 || hasHiddenForks;
+  if (fork === null && !hasForks) return element("p", { class: "empty-line" }, "This stream is not a fork and has no forks.");
   const own = element("li", {}, element("strong", {}, name));
-  if (forks.count > 0) own.append(element("ul", {}, forks.items.map(forkItem), omittedNote(forks)));
+  const hidden = hasHiddenForks && element("li", {}, "forks that your token does not cover");
+  if (hasForks) own.append(element("ul", {}, forks.items.map(forkItem), omittedNote(forks), hidden));
   if (fork === null) return element("ul", { class: "fork-tree" }, own);
-  const source = fork.name === null ? "a stream that no longer exists" : element("a", { href: streamHref(fork.name) }, fork.name);
   return element(
     "ul",
     { class: "fork-tree" },
-    element("li", {}, source, ` below offset ${formatCount(fork.offset)}`, element("ul", {}, own)),
+    element("li", {}, forkSource(fork), ` below offset ${formatCount(fork.offset)}`, element("ul", {}, own)),
   );
+}
+
+function forkSource({ name, isHidden }) {
+  if (isHidden) return "a stream that your token does not cover";
+  return name === null ? "a stream that no longer exists" : element("a", { href: streamHref(name) }, name);
 }
 
 function forkItem({ name, offset, deleted }) {

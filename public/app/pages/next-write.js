@@ -18,7 +18,7 @@ export function makeNextWrite(name, refresh) {
     await refresh();
     flush.disabled = false;
   };
-  const flush = restrict(element("button", { type: "button", onclick }, "Flush now"), REQUESTS.flushFiles, { stream: name });
+  const flush = restrict(element("button", { type: "button", onclick }, "Flush now"), REQUESTS.flushFiles);
   const show = (config, { nextWriteAtMs }) => {
     setText(text, describeWait(config, nextWriteAtMs));
     flush.hidden = config.filesStatus.lagRecords === 0;

@@ -61,7 +61,9 @@ function filesWarning(name, describeTable) {
 
 function forkWarning(name, ...further) {
   return makeWarning("whether it has forks", async () => {
-    const count = (await inspectStream(name, null))?.forks.count ?? 0;
+    const inspection = await inspectStream(name, null);
+    if (inspection?.hasHiddenForks) return ["It has forks that your token does not cover. Its forks keep the shared records.", ...further];
+    const count = inspection?.forks.count ?? 0;
     if (count === 0) return [];
     const keeping = count === 1 ? "Its fork keeps" : `Its ${formatCount(count)} forks keep`;
     return [`${keeping} the shared records.`, ...further];

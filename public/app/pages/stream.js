@@ -1,5 +1,5 @@
 /** The page for one stream, or one segment of a topic: its stats and the Records, Live tail, Append, Consumers and Details tabs. */
-import { REQUESTS } from "../auth/permissions.js";
+import { permissions, REQUESTS } from "../auth/permissions.js";
 import { restrict } from "../auth/restrict.js";
 import { watchTotals } from "../catalog/api.js";
 import { openCreateDialog } from "../create-dialog.js";
@@ -38,7 +38,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   // Appends and consumers concern a topic, not one of its segments.
   const links = Object.entries(LABELS)
     .filter(([view]) => (view !== "append" && view !== "consumers") || segment === null)
-    .map(([view, label]) => ({ view, label, href: streamHref(name, { segment, view: view === "records" ? null : view }) }));
+    .map(([view, label]) => ({ view, label, href: streamHref(name, { segment, view: view === firstView(segment) ? null : view }) }));
   const files = makeFilesSummary(name, signal);
   const parts = makeLayout(name, stream, files, navigate);
   root.append(parts.head, parts.missing, parts.present);
@@ -47,7 +47,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   let viewAbort = null;
   let shown = null;
   const update = (next) => {
-    const wanted = { view: links.some((link) => link.view === next.view) ? next.view : "records", from: next.from };
+    const wanted = { view: links.some((link) => link.view === next.view) ? next.view : firstView(segment), from: next.from };
     const isFilterNew = filter.follow(next);
     markTabs(parts.tabs, links, wanted.view);
     if (segment === null && wanted.view !== shown?.view) void files.show(wanted.view);
@@ -61,7 +61,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     viewAbort = new AbortController();
     const container = element("div", { class: "view" });
     parts.view.replaceChildren(container);
-    if (view !== "details" && stream.denied.has("problem")) {
+    if (needsHead(view) && stream.denied.has("problem")) {
       return container.append(deniedNotice(stream.problem));
     }
     const onSearch = () => (shown.from = null);
@@ -75,8 +75,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   });
   stream.onChange = () => {
     parts.show(stream);
-    // These views wait for the head.
-    if (shown.view !== "details" && stream.denied.has("problem")) showView(shown);
+    if (needsHead(shown.view) && stream.denied.has("problem")) showView(shown);
   };
   stream.onRecreated = () => {
     // A running live tail switches to the new stream by itself and shows a notice.
@@ -97,6 +96,16 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   return { update };
 }
 
+function needsHead(view) {
+  return view !== "details" && (view !== "append" || permissions.refusalOf(REQUESTS.append) !== null);
+}
+
+/** A token that may only append has no use for the records. */
+function firstView(segment) {
+  const mayOnlyAppend = permissions.refusalOf(REQUESTS.readStream) !== null && permissions.refusalOf(REQUESTS.append) === null;
+  return mayOnlyAppend && segment === null ? "append" : "records";
+}
+
 function makeLayout(name, stream, files, navigate) {
   const tags = element("p", { class: "tags" });
   const tiles = element("div", { class: "tiles small-tiles stream-tiles" });
@@ -107,10 +116,11 @@ function makeLayout(name, stream, files, navigate) {
     trim: element("button", { type: "button", onclick: () => openTrimDialog(name, stream) }, "Trim"),
     delete: element("button", { type: "button", class: "danger-quiet", onclick: () => openDeleteDialog(name, stream, navigate) }, "Delete"),
   };
-  restrict(actions.settings, REQUESTS.changeStream, { stream: name });
-  restrict(actions.close, REQUESTS.closeStream, { stream: name });
-  restrict(actions.trim, REQUESTS.trimStream, { stream: name });
-  restrict(actions.delete, REQUESTS.deleteStream, { stream: name });
+  // Each dialog shows the stream's state first.
+  restrict(actions.settings, REQUESTS.changeStream, REQUESTS.describeStream);
+  restrict(actions.close, REQUESTS.closeStream, REQUESTS.describeStream);
+  restrict(actions.trim, REQUESTS.trimStream, REQUESTS.describeStream);
+  restrict(actions.delete, REQUESTS.deleteStream, REQUESTS.describeStream);
   const { segment } = stream;
   const subtitle = segment === null ? null : element("span", { class: "segment-title" }, `segment ${segment}`);
   // A topic is closed and deleted as a whole.
@@ -127,7 +137,7 @@ function makeLayout(name, stream, files, navigate) {
   const show = ({ head: known, inspection, totals, isMissing, problem: headProblem, inspectionProblem, denied }) => {
     present.hidden = isMissing;
     missing.hidden = !isMissing;
-    for (const button of Object.values(actions)) button.disabled = known === null || isMissing;
+    for (const button of Object.values(actions)) button.disabled = (known === null && !denied.has("problem")) || isMissing;
     actions.close.disabled ||= known?.isClosed === true;
     // A missing permission is reported by the tabs that need it.
     const failures = [denied.has("problem") ? null : headProblem, denied.has("inspectionProblem") ? null : inspectionProblem];
@@ -148,7 +158,7 @@ function missingStream(name, navigate) {
   return [
     element("h2", {}, "Stream not found"),
     element("p", {}, "It was never created, was deleted, or has expired."),
-    restrict(create, REQUESTS.createStream, { stream: name }),
+    restrict(create, REQUESTS.createStream),
     element("a", { href: streamsHref() }, "All streams"),
   ];
 }

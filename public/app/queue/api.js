@@ -1,6 +1,5 @@
 /** The dashboard's calls that concern work queues. Any node serves them for any queue. */
-import { permissions } from "../auth/permissions.js";
-import { deniedError, responseError, sendForJson, sendForText, waitingOutLimits } from "../requests.js";
+import { responseError, sendForJson, sendForText, waitingOutLimits } from "../requests.js";
 import { encodeQuery } from "../routes.js";
 import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 import { parseExactJson } from "./exact-json.js";
@@ -12,9 +11,6 @@ export const LISTED_KEYS_MAX = 100;
 const CHANGES_MAX = 10_000;
 const WITHHELD_PER_REQUEST_MAX = 1000;
 
-/** The source of each queue that has been described. The outputs of its jobs are streams below that name. */
-const sources = new Map();
-
 /** Returns one page of names as `{ items, stored?, next? }`. */
 export async function listQueues({ prefix, search = "", stream, stored, cursor, limit, signal }) {
   return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, stream, stored, cursor, limit }), { signal })).value;
@@ -23,9 +19,7 @@ export async function listQueues({ prefix, search = "", stream, stored, cursor, 
 /** Returns the settings and the counts, or null if the queue does not exist. */
 export async function describeQueue(name, signal) {
   const { value, status } = await sendForJson(queuePath(name), { signal, accepted: [404] });
-  if (status === 404) return null;
-  sources.set(name, value.source);
-  return value;
+  return status === 404 ? null : value;
 }
 
 /** Returns false if the queue exists already, with these settings. */
@@ -83,8 +77,6 @@ export async function findJobOrAbsence(name, ref, signal) {
 
 /** Returns the latest events. One that has a `value` also has it as `valueJson`, in which numbers keep all their digits. */
 export async function readJobOutput(name, ref, signal) {
-  const refusal = sources.has(name) ? permissions.refusalOfAllUnder(`${sources.get(name)}/output/`) : null;
-  if (refusal !== null) throw deniedError(refusal);
   const { value, text } = await sendForJson(`${jobPath(name, ref)}/output`, { signal });
   const exact = parseExactJson(text);
   return value.events.map((event, at) => ({ ...event, valueJson: JSON.stringify(exact.events[at].value) }));

@@ -68,11 +68,16 @@ export class Tokens {
     return visible.sort((left, right) => (left.id < right.id ? -1 : 1));
   }
 
-  /** Rejects with `bad_request`, `permission_denied`, `conflict`, `capacity_exceeded`, or any error of proposing a command. */
-  async issue(caller: Grant | null, id: string, input: ScopeInput): Promise<IssuedToken> {
-    const { clock, random, log, metadata } = this.deps;
+  /** Returns the scope that `issue` would store. Throws `bad_request`, `permission_denied` or `conflict` as that would. */
+  preview(caller: Grant | null, id: string, input: ScopeInput): Scope {
+    const scope = this.#checkedScope(caller, id, input);
+    if (this.deps.metadata.view.token(id) !== null) throw idTaken(id);
+    return scope;
+  }
+
+  #checkedScope(caller: Grant | null, id: string, input: ScopeInput): Scope {
     checkTokenId(id);
-    const complete = withConsumerGroups(completeScope(id, input, clock.nowMs()), caller?.scope ?? null);
+    const complete = withConsumerGroups(completeScope(id, input, this.deps.clock.nowMs()), caller?.scope ?? null);
     const scope = withLimits(complete, input, caller?.token ?? null);
     this.deps.checkUserScope?.(id, scope);
     if (caller !== null && caller.kind !== "database") {
@@ -80,6 +85,13 @@ export class Tokens {
       const widening = findWidening(issuableScopeOf(caller), scope);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
+    return scope;
+  }
+
+  /** Rejects with `bad_request`, `permission_denied`, `conflict`, `capacity_exceeded`, or any error of proposing a command. */
+  async issue(caller: Grant | null, id: string, input: ScopeInput): Promise<IssuedToken> {
+    const { random, log, metadata } = this.deps;
+    const scope = this.#checkedScope(caller, id, input);
     // An operator who has lost all tokens needs a new one to delete anything.
     if (caller?.kind !== "database" && metadata.view.token(id) === null) this.deps.growth.check(`token ${JSON.stringify(id)}`);
     const token = generateToken(id, random);
@@ -91,8 +103,7 @@ export class Tokens {
       await this.#awaitMirror(id);
       return { id, token: formatToken(token), scope, createdAtMs: outcome.details.createdAtMs ?? 0 };
     }
-    if (outcome.code === "id_taken")
-      throw new PicoError("conflict", `token ${JSON.stringify(id)} exists; revoke it first, or choose another id`);
+    if (outcome.code === "id_taken") throw idTaken(id);
     if (outcome.code !== "token_limit") throw unavailable(`the token was not issued (${outcome.code})`);
     throw new PicoError(
       "capacity_exceeded",
@@ -141,6 +152,10 @@ export class Tokens {
 /** A user's sign-in lasts minutes, so the tokens that they issue are bound by the expiry of their role instead. */
 function issuableScopeOf({ kind, scope, token }: Grant): Scope {
   return kind === "user" && token !== null ? { ...scope, expiresAtMs: token.scope.expiresAtMs } : scope;
+}
+
+function idTaken(id: string): PicoError {
+  return new PicoError("conflict", `token ${JSON.stringify(id)} exists; revoke it first, or choose another id`);
 }
 
 function checkManages(caller: Grant, id: string): void {

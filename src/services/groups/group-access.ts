@@ -15,7 +15,7 @@ import { isText } from "../../wire/json-object.ts";
 import { checkStreamName } from "../../wire/stream-name.ts";
 import { consumerPermissions, type Grant, mayViewConsumers, mayViewConsumersUnder } from "../auth/grant.ts";
 import { describeOperations } from "../auth/missing-rights.ts";
-import type { GroupFilter, GroupService, KnownStreams } from "./core/group-service.ts";
+import type { GroupFilter, GroupGuard, GroupService, KnownStreams } from "./core/group-service.ts";
 
 const SEGMENT_QUERY = /\?(?:partition|segment)=\d+$/;
 
@@ -56,12 +56,18 @@ export class GroupAccess {
 
   /** Returns the service for one request. */
   restrict(groups: GroupService): GroupService {
+    const guard = this.guard();
+    return guard === null ? groups : groups.guardedBy(guard);
+  }
+
+  /** Returns null if the token may use a group whatever streams it has. */
+  guard(): GroupGuard | null {
     const { grant } = this;
     const permissions = this.#permissions;
-    if (grant === null || permissions.every((each) => grant.allowsUnder(each, "/"))) return groups;
+    if (grant === null || permissions.every((each) => grant.allowsUnder(each, "/"))) return null;
     const isAllowed = (name: string): boolean => grant.allowsAll(permissions, name);
     const operations = describeOperations(permissions);
-    return groups.guardedBy({
+    return {
       checkUse: (group, streams, subscribed) => {
         const isStranger = streams.length > 0 && !streams.some(isAllowed);
         const wouldDisturb = this.action === "consume" && !subscribed.values().every(isAllowed);
@@ -76,7 +82,7 @@ export class GroupAccess {
         throw grant.refusal(`does not cover all streams of this group; grant ${operations} on each, or delete only the offsets of its own`);
       },
       shows: isAllowed,
-    });
+    };
   }
 
   /** Throws unless the token may act as, or look at, a member that subscribes to these streams. */

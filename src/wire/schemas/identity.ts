@@ -105,6 +105,17 @@ export const SHOWN_SCOPE = {
   limits: t.Optional(limitsSchema("The scope's limits on each node, including inherited ones. Absent if there are none")),
 };
 
+const RightsOperations = { ops: t.Array(OneOf(STREAM_PERMISSIONS, "An operation")) };
+
+export const StreamRightsSchema = t.Array(
+  t.Union([
+    t.Object({ ...Prefix, ...RightsOperations }),
+    t.Object({ ...Exact, ...RightsOperations }),
+    t.Object({ ...StartsWith, ...RightsOperations }),
+  ]),
+  { description: "Each entry of the scope's `streams`, with all operations on it, including those that a wider entry allows" },
+);
+
 export const TokenId = t.String({ description: `The token's name, of 1 to ${TOKEN_ID_BYTES_MAX} bytes. It is not secret` });
 
 export const IdentityResponse = t.Object(
@@ -121,6 +132,10 @@ export const IdentityResponse = t.Object(
         description:
           "Only from the admin API, on request. The requests to that listener which the token may not send for any stream, with the reasons. A word after the path names a variant that needs more",
       }),
+    ),
+    streamRights: t.Optional({ ...StreamRightsSchema, description: `Only with \`refusals\`. ${StreamRightsSchema.description}` }),
+    isLimited: t.Optional(
+      t.Boolean({ description: "Only with `refusals`. Whether the token sees only some streams, so that lists leave out the others" }),
     ),
   },
   { $id: "Identity" },

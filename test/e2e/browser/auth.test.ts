@@ -85,7 +85,7 @@ describeInBrowser("auth", () => {
       await page.goto(`${dashboard.adminUrl}/#/tokens`);
       await notice("list_tokens");
       await follow(page, "Streams");
-      await page.getByText("1 stream", { exact: true }).waitFor();
+      await page.getByText("1 stream. Those that your token may not list are left out", { exact: true }).waitFor();
       await follow(page, "/chat/42");
       await notice("view");
       await follow(page, "Live tail");
@@ -93,7 +93,7 @@ describeInBrowser("auth", () => {
       await follow(page, "Details");
       await notice("stream_inspect");
       await page.goto(`${dashboard.adminUrl}/#/streams/private`);
-      await page.getByText("Not permitted: your token does not cover /private").waitFor();
+      await page.getByText('Not permitted: token "narrow" does not cover the stream "/private"').waitFor();
 
       await press(page, "Log out");
       expect(await storedToken(page)).toBeNull();
@@ -119,9 +119,10 @@ describeInBrowser("auth", () => {
       await page.getByLabel("Consumer groups").fill("etl-*");
       await press(page, "Add streams with other permissions");
       await page.getByLabel("Further streams").fill("/copies/*");
-      await press(page, "Issue");
+      await press(page, "Review");
       await page.getByText("Enter the further streams and their operations").waitFor();
       await page.getByRole("group", { name: "Operations on these streams" }).getByLabel("create").check();
+      await press(page, "Review");
       await press(page, "Issue");
       const token = await page.locator(".secret .command").textContent();
       const statusesOf = (method: string) =>
@@ -131,7 +132,7 @@ describeInBrowser("auth", () => {
         [200, 403],
       ]);
       const row = page.getByRole("row", { name: "etl" });
-      for (const text of ["/copies/* (only create)", "consumer groups: etl-*"]) await row.getByText(text).waitFor();
+      for (const text of ["/copies/* (create)", "consumer groups: etl-*"]) await row.getByText(text).waitFor();
       await page.close();
     },
     TEST_MS_MAX,
@@ -145,15 +146,16 @@ describeInBrowser("auth", () => {
       await logIn(page, ROOT);
       await press(page, "Issue token");
       await page.getByLabel("Id", { exact: true }).fill(id);
-      await press(page, "Issue");
+      await press(page, "Review");
       await page.getByText("Enter the streams that the token may use").waitFor();
       await page.getByLabel("Streams", { exact: true }).fill(`chat/*\n/${HOSTILE}`);
       await page.getByLabel("Expires").selectOption("In 1 hour");
       await page.locator("summary", { hasText: "Limits" }).click();
       await page.getByLabel("Appends, in KiB/s").fill("many");
-      await press(page, "Issue");
+      await press(page, "Review");
       await page.getByText("must be a number").waitFor();
       await page.getByLabel("Appends, in KiB/s").fill("64");
+      await press(page, "Review");
       await press(page, "Issue");
       const token = await page.locator(".secret .command").textContent();
       const statusesOf = (...names: string[]) => Promise.all(names.map((name) => statusOf(token, dashboard.picoUrl + name)));

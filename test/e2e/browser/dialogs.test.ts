@@ -39,7 +39,7 @@ describeInBrowser("dialogs", () => {
         await button(page, "Issue token").click();
         expect(await id.inputValue()).toBe("support");
         await page.getByText("Looks at every page but the tokens").waitFor();
-        expect(await button(page, "Issue").isEnabled()).toBe(true);
+        expect(await button(page, "Review").isEnabled()).toBe(true);
       }
       await button(page, "Start over").click();
       expect([await id.inputValue(), await page.getByLabel("Role").inputValue()]).toEqual(["", ""]);
@@ -111,9 +111,10 @@ describeInBrowser("dialogs", () => {
       await page.getByLabel("Id", { exact: true }).fill("sales");
       await page.getByLabel("Role").selectOption("operator");
       await page.getByLabel("Streams", { exact: true }).fill("/crm/*/leads");
-      await button(page, "Issue").click();
+      await button(page, "Review").click();
       await page.getByText('"/crm/*/leads" has a * before its end').waitFor();
       await page.getByLabel("Streams", { exact: true }).fill("/crm/, /shop/* ");
+      await button(page, "Review").click();
       await button(page, "Issue").click();
       await page.getByRole("row", { name: /sales/ }).getByText("Operator", { exact: true }).waitFor();
       const { tokens } = await (await fetch(`${dashboard.adminUrl}/admin/tokens`)).json();

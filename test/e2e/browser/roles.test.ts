@@ -103,7 +103,7 @@ describeInBrowser("roles", () => {
           await open(page, { hash: "#/tokens", shows: id === "admin" ? "yours" : "does not allow the operation list_tokens" });
           if (!isNarrowed) return;
           for (const hash of ["#/streams/other", "#/queues/%2Fother", "#/groups/%2Fother", "#/subscriptions/a?root=/other"]) {
-            await open(page, { hash, shows: "Not permitted: your token does not cover" });
+            await open(page, { hash, shows: `Not permitted: token "${id}" ` });
           }
         },
         TEST_MS_MAX,
@@ -140,15 +140,16 @@ describeInBrowser("roles", () => {
       await admin.getByLabel("Id", { exact: true }).fill("support");
       await admin.getByLabel("Role").selectOption("Viewer");
       await admin.getByLabel("Streams", { exact: true }).fill("/shared/mail");
+      await admin.getByRole("button", { name: "Review" }).click();
       await admin.getByRole("button", { name: "Issue", exact: true }).click();
       const page = await openWith(await admin.locator(".secret .command").textContent());
       await open(page, { hash: "#/queues/%2Fshared%2Fmail?tab=dead", shows: "no such address" });
       await page.getByRole("link", { name: "#0" }).click();
-      await page.getByText("does not cover the prefix /shared/mail/output/").waitFor();
+      await page.getByText('does not cover the prefix "/shared/mail/output/"').waitFor();
       await page.getByRole("button", { name: "Signed in as support" }).click();
-      expect(await page.getByRole("dialog").locator("dd").allTextContents()).toEqual([
-        ...["support", "Viewer", "View the cluster, view, head, list"],
-        ...["/shared/mail", "never"],
+      expect(await page.getByRole("dialog").locator("dd, tbody :is(th, td)").allTextContents()).toEqual([
+        ...["support", "Viewer", "View the cluster, view, head, list", "never"],
+        ...["/shared/mail", "head, list, view"],
       ]);
     },
     TEST_MS_MAX,

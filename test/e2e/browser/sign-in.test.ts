@@ -117,6 +117,7 @@ describeInBrowser("signing in", () => {
     await press(page, "Issue token");
     await page.getByLabel("Id", { exact: true }).fill("backend");
     await page.getByLabel("Streams", { exact: true }).fill("/orders");
+    await press(page, "Review");
     await press(page, "Issue");
     await page.locator(".secret .command").waitFor();
     const listed = await fetch(`${dashboard.adminUrl}/admin/tokens`, { headers: { authorization: `Bearer ${ROOT}` } });

@@ -19,7 +19,7 @@ export function offerNodes(name, { source, finishedJobs }, refresh) {
   }
   const onclick = () => openOffer(name, source, refresh);
   const keep = element("button", { type: "button", class: "primary", onclick }, "Keep finished jobs");
-  return [element("p", {}, OFFER), restrict(keep, REQUESTS.keepFinishedJobs, { prefix: `${source}/output/` })];
+  return [element("p", {}, OFFER), restrict(keep, REQUESTS.keepFinishedJobs)];
 }
 
 function openOffer(name, source, refresh) {

@@ -6,12 +6,18 @@ import { type TextMatcher, toTextMatchers } from "../../../domain/auth/matcher.t
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
-import { streamPathCheck } from "../access/permissions.ts";
+import { type Check, type RawParameters, streamPathCheck } from "../access/permissions.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { ROUTE_FAMILIES } from "./table.ts";
 
-/** A request, such as `POST /_sys/queues/{queue}/purge`, and a function that throws if the token may not send it. */
-export type RequestCheck = readonly [request: string, check: () => void];
+export interface RequestCheck {
+  /** Such as `POST /_sys/queues/{queue}/purge`. */
+  readonly request: string;
+  /** What the route declares for the request. */
+  readonly permissions: readonly Check[];
+  /** Throws if the token may not send the request. */
+  readonly run: () => void;
+}
 
 /** The paths of streams are not in the table of routes, and their headers choose the operation. */
 const STREAM_REQUESTS: readonly { readonly method: string; readonly variant?: string; readonly headers?: Record<string, string> }[] = [
@@ -25,11 +31,11 @@ const STREAM_REQUESTS: readonly { readonly method: string; readonly variant?: st
 ];
 
 /** Returns the reason for each request whose check refuses the token. */
-export function findRefusals(checks: readonly RequestCheck[]): Record<string, string> {
+export function findRefusals(checks: readonly Pick<RequestCheck, "request" | "run">[]): Record<string, string> {
   const refusals: Record<string, string> = {};
-  for (const [request, check] of checks) {
+  for (const { request, run } of checks) {
     try {
-      check();
+      run();
     } catch (error) {
       if (!isPicoError(error)) throw error;
       // Any other error is about the example of a name, and says nothing about the token.
@@ -45,13 +51,14 @@ export function picoChecks(grant: Grant, basePath: string): RequestCheck[] {
   const allowedElsewhere = new Set(
     others.flatMap((checks) => {
       const refusals = findRefusals(checks);
-      return checks.map(([request]) => request).filter((request) => refusals[request] === undefined);
+      return checks.map(({ request }) => request).filter((request) => refusals[request] === undefined);
     }),
   );
-  return first.filter(([request]) => !allowedElsewhere.has(request));
+  return first.filter(({ request }) => !allowedElsewhere.has(request));
 }
 
-function checksOn(name: string, grant: Grant, basePath: string): RequestCheck[] {
+/** Returns the checks of all requests of the Pico protocol, with `name` as the stream or the root that they name. */
+export function checksOn(name: string, grant: Grant, basePath: string): RequestCheck[] {
   const rawPath = name.split("/").map(encodeURIComponent).join("/");
   const parameters = { name: rawPath.slice(1) };
   // A check runs before the body is read, and looks only at these parts of a request.
@@ -61,22 +68,22 @@ function checksOn(name: string, grant: Grant, basePath: string): RequestCheck[] 
     `${method} ${basePath}${path}${variant === undefined ? "" : ` ${variant}`}`;
 
   const checks: RequestCheck[] = [];
+  const add = (request: string, exchange: Exchange, permissions: readonly Check[], ofPath: RawParameters = parameters): void => {
+    const run = (): void => {
+      for (const permission of permissions) permission(grant, exchange, ofPath);
+    };
+    checks.push({ request, permissions, run });
+  };
   for (const { method, variant, headers } of STREAM_REQUESTS) {
     const exchange = exchangeOf(method, headers);
-    checks.push([requestOf(method, "/{name}", variant), () => streamPathCheck("pico", exchange)(grant, exchange, {})]);
+    add(requestOf(method, "/{name}", variant), exchange, [streamPathCheck("pico", exchange)], {});
   }
   const routes = ROUTE_FAMILIES.filter(({ listeners }) => listeners.includes("pico")).flatMap((family) => family.routes);
   for (const { method, path, permission, variants = {} } of routes) {
     if (permission === "open") continue;
     const exchange = exchangeOf(method);
-    checks.push([requestOf(method, path), () => permission(grant, exchange, parameters)]);
-    for (const [variant, furtherCheck] of Object.entries(variants)) {
-      const checkBoth = (): void => {
-        permission(grant, exchange, parameters);
-        furtherCheck(grant, exchange, parameters);
-      };
-      checks.push([requestOf(method, path, variant), checkBoth]);
-    }
+    add(requestOf(method, path), exchange, [permission]);
+    for (const [variant, further] of Object.entries(variants)) add(requestOf(method, path, variant), exchange, [permission, further]);
   }
   return checks;
 }

@@ -1,11 +1,12 @@
 /** Formats a node's statistics as the response of `GET /admin/activity`. */
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
+import type { RunnerCounts } from "../../../services/subscriptions/service/subscription-stats.ts";
 import type { Activity } from "../schemas/activity.ts";
 import { ACTIVITY_SAMPLE_MS } from "./activity-sampler.ts";
 import type { CacheStats, NodeStats } from "./node-stats.ts";
 
 /** Reported until the caches exist. */
-const NO_CACHE: CacheStats = { bytes: 0, bytesMax: 0, entries: 0, hits: 0, misses: 0, evictions: 0 };
+export const NO_CACHE: CacheStats = { bytes: 0, bytesMax: 0, entries: 0, hits: 0, misses: 0, evictions: 0 };
 
 export interface RecentActivity {
   readonly nowMs: number;
@@ -44,16 +45,16 @@ export function describeActivity(stats: NodeStats, { nowMs, samples, errors }: R
       receivedBytes: kafka.receivedBytes,
       sentBytes: kafka.sentBytes,
     },
-    subscriptions: {
-      count: core?.subscriptions.runningCount ?? 0,
-      failingCount: core?.subscriptions.failingCount ?? 0,
-      failing: [...(core?.subscriptions.failing ?? [])],
-    },
+    subscriptions: describeSubscriptions(core?.subscriptions),
     streams: { count: core?.streamCount ?? 0, open: core?.openCount ?? 0 },
     caches: core?.caches ?? { log: NO_CACHE, block: NO_CACHE },
     disks: [...(core?.disks ?? [])],
     memory: { residentBytes: stats.residentBytes, limitBytes: stats.memoryLimitBytes, level: core?.memory.level ?? "ok" },
   };
+}
+
+export function describeSubscriptions(counts: RunnerCounts | undefined): Activity["subscriptions"] {
+  return { count: counts?.runningCount ?? 0, failingCount: counts?.failingCount ?? 0, failing: [...(counts?.failing ?? [])] };
 }
 
 type EngineStats = NonNullable<NodeStats["core"]>["engine"];

@@ -2,6 +2,7 @@
 
 import { sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
 import { groupStreamName } from "../../../services/groups/core/group-service.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import { queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
@@ -40,7 +41,10 @@ export class HistorySampler {
   readonly #histories: Readonly<Record<Query["kind"], History>>;
   readonly #ask: PeerSender<PeerQuery, Part>;
   /** Records and bytes per second in the open sample, by stream or topic. */
-  readonly #rates = new Map<string, readonly [number, number]>();
+  #rates = new Map<string, readonly [number, number]>();
+  #openedMs: number;
+  /** The sample before the open one. */
+  #closed: { readonly openedMs: number; readonly rates: ReadonlyMap<string, readonly [number, number]> } | null = null;
   readonly #outcomes = new OutcomeRates();
   #timer: Timer;
 
@@ -54,6 +58,7 @@ export class HistorySampler {
     const { historySeries } = core.budgets;
     this.#histories = { group: new History(historySeries), queue: new History(historySeries), stream: new History(historySeries) };
     this.#ask = core.peers.define("history", async (query: PeerQuery) => this.#readHere(query));
+    this.#openedMs = clock.monotonicMs();
     this.#timer = this.#schedule();
     core.streams.stats.traffic.onCounted = (stream, { records, bytes }) => {
       const name = view.topics.byId(view.streamByName(stream)?.segment?.topicId ?? -1)?.name ?? stream;
@@ -64,6 +69,19 @@ export class HistorySampler {
 
   stop(): void {
     this.#timer.cancel();
+  }
+
+  /** Adds up this node's appends to the accepted streams and topics, since the start of the last closed sample. */
+  appendRatesOf(accepts: (name: string) => boolean): AppendRates {
+    let records = 0;
+    let bytes = 0;
+    for (const [name, [recordRate, byteRate]] of [...(this.#closed?.rates ?? []), ...this.#rates]) {
+      if (!accepts(name)) continue;
+      records += recordRate * SAMPLE_SECONDS;
+      bytes += byteRate * SAMPLE_SECONDS;
+    }
+    const seconds = Math.max(SAMPLE_SECONDS, (this.clock.monotonicMs() - (this.#closed?.openedMs ?? this.#openedMs)) / 1000);
+    return { recordsPerSec: Math.round((10 * records) / seconds) / 10, bytesPerSec: Math.round(bytes / seconds) };
   }
 
   /** `only` has the groups or queues that the caller may see, unless it may see all. */
@@ -139,7 +157,9 @@ export class HistorySampler {
         queue.add(name, [atMs, ready, leased, delayed, oldestAgeMs, ...this.#outcomes.of(name)]);
       }
       for (const history of [group, queue, stream]) history.expire(atMs);
-      this.#rates.clear();
+      this.#closed = { openedMs: this.#openedMs, rates: this.#rates };
+      this.#rates = new Map();
+      this.#openedMs = this.clock.monotonicMs();
       this.#timer = this.#schedule();
     });
   }

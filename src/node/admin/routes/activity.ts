@@ -10,7 +10,6 @@ import { failure, unavailable } from "../openapi/error-responses.ts";
 import { type Activity, ActivityResponse } from "../schemas/activity.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
-import { confineActivity } from "../service/confinement.ts";
 
 const CACHE_EXAMPLE: Activity["caches"]["log"] = {
   bytes: 1_048_576,
@@ -103,11 +102,7 @@ const ActivityQuery = t.Object({
 export function activityRoutes(source: AdminService) {
   return new Elysia({ tags: ["Node"] }).get(
     "/admin/activity",
-    async ({ request, query }) =>
-      confineActivity(
-        grantOf(request),
-        await source.activity(query.since === undefined ? null : Math.min(Number(query.since), OFFSET_MAX)),
-      ),
+    ({ request, query }) => source.activity(query.since === undefined ? null : Math.min(Number(query.since), OFFSET_MAX), grantOf(request)),
     {
       ...requires("cluster_read"),
       query: ActivityQuery,

@@ -17,6 +17,7 @@ import { metricsRoutes } from "./metrics.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { documentRoutes } from "./openapi.ts";
 import { outboxRoutes } from "./outbox.ts";
+import { refusalRoutes } from "./refusals.ts";
 import { scrubRoutes } from "./scrub.ts";
 import { settingRoutes } from "./settings.ts";
 import { signInRoutes } from "./sign-in.ts";
@@ -40,6 +41,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(streamRoutes(source))
     .use(settingRoutes())
     .use(identityRoutes(() => app))
+    .use(refusalRoutes(source))
     .use(tokenRoutes(source))
     .use(signInRoutes(source))
     .use(scrubRoutes(source))

@@ -73,16 +73,19 @@ export function catalogRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get(
     "/admin/catalog",
     async ({ request, query }) => {
+      const grant = grantOf(request);
+      const prefix = query.prefix || "/";
       const page = await source.catalog({
-        allowed: grantOf(request)?.streamsAllowing("list") ?? [{ prefix: "" }],
-        prefix: query.prefix || "/",
+        allowed: grant?.streamsAllowing("list") ?? [{ prefix: "" }],
+        prefix,
         search: query.search ?? "",
         hasFolders: query.folders === "true",
         groupsOutputs: query.groupOutputs === "true",
         after: query.cursor === undefined ? null : decodeCursor(query.cursor),
         limit: Number(query.limit ?? CATALOG_ITEMS_MAX),
       });
-      return { ...page, next: page.next === null ? null : encodeCursor(page.next) };
+      const isLimited = grant !== null && !grant.allowsUnder("list", prefix);
+      return { ...page, next: page.next === null ? null : encodeCursor(page.next), ...(isLimited && { isLimited }) };
     },
     {
       ...requires("list"),

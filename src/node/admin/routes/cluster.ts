@@ -5,7 +5,6 @@ import { requires } from "../http/route-permissions.ts";
 import { ClusterResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
-import { confineCluster } from "../service/confinement.ts";
 
 const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
   clusterId: "picomq",
@@ -62,7 +61,7 @@ const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
 };
 
 export function clusterRoutes(source: AdminService) {
-  return new Elysia({ tags: ["Cluster"] }).get("/admin/cluster", ({ request }) => confineCluster(grantOf(request), source.cluster()), {
+  return new Elysia({ tags: ["Cluster"] }).get("/admin/cluster", ({ request }) => source.cluster(grantOf(request)), {
     ...requires("cluster_read"),
     response: { 200: response(ClusterResponse, "The state as of `appliedIndex`", CLUSTER_EXAMPLE) },
     detail: {

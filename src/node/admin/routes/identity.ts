@@ -4,6 +4,8 @@ import { type AnyElysia, Elysia } from "elysia";
 import { describeIdentity } from "../../../api/http/routes/identity.ts";
 import { findRefusals, picoChecks, type RequestCheck } from "../../../api/http/routes/refusals.ts";
 import { queryOf } from "../../../api/http/server/exchange.ts";
+import { ROOT_SCOPE } from "../../../domain/auth/scope.ts";
+import { streamRightsOf } from "../../../domain/auth/stream-rights.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { IDENTITY_EXAMPLE, IdentityResponse } from "../../../wire/schemas/identity.ts";
 import { OneOf } from "../../../wire/schemas/parts.ts";
@@ -29,7 +31,8 @@ export function identityRoutes(allRoutes: () => AnyElysia) {
       const identity = describeIdentity(grant);
       if (query.refusals !== "true") return identity;
       const checks = grant === null ? [] : [...adminChecks(grant, allRoutes()), ...picoChecks(grant, PICO_PATH)];
-      return { ...identity, refusals: findRefusals(checks) };
+      const isLimited = grant !== null && (grant.isConfined || (grant.allowsSomewhere("view") && !grant.allowsUnder("view", "/")));
+      return { ...identity, refusals: findRefusals(checks), streamRights: streamRightsOf(grant?.scope ?? ROOT_SCOPE), isLimited };
     },
     {
       ...requires("any"),
@@ -49,9 +52,9 @@ export function identityRoutes(allRoutes: () => AnyElysia) {
   );
 }
 
-function adminChecks(grant: Grant, routes: AnyElysia): RequestCheck[] {
+function adminChecks(grant: Grant, routes: AnyElysia): Pick<RequestCheck, "request" | "run">[] {
   return Array.from(permissionsOf(routes), ([route, need]) => {
     const request = route.replace(/:(\w+)/g, "{$1}").replace("*", "{name}");
-    return [request, () => checkRoute(route, need, grant)];
+    return { request, run: () => checkRoute(route, need, grant) };
   });
 }

@@ -32,7 +32,9 @@ export function memoryRoutes(source: AdminService) {
     },
     detail: {
       summary: "Show what this node holds in memory",
-      description: "It counts only the queues and groups that are loaded, and loads no others.",
+      description:
+        "It counts only the queues and groups that are loaded, and loads no others. " +
+        "A token that is limited to some streams gets its own queues and subscriptions, and 0 for the other counts.",
     },
   });
 }

@@ -4,6 +4,7 @@ import { Elysia } from "elysia";
 import { NODE_ID_MAX, NODE_ID_MIN, SLOTS_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
+import { grantOf } from "../http/api-request.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { audits } from "../http/route-audit.ts";
 import { requires } from "../http/route-permissions.ts";
@@ -42,7 +43,7 @@ const UNAVAILABLE = unavailable("This node is not serving, or the database does 
 
 export function nodeRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
-    .get("/admin/nodes", () => source.nodes(), {
+    .get("/admin/nodes", ({ request }) => source.nodes(grantOf(request)), {
       ...requires("node_read"),
       response: {
         200: response(NodesResponse, "The nodes, ordered by id; empty until the metadata is loaded", {

@@ -2,6 +2,7 @@
 import type { Static } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { SCRUB_AGE_SECONDS_DEFAULT } from "../../../domain/limits.ts";
+import { grantOf } from "../http/api-request.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "../openapi/error-responses.ts";
@@ -60,7 +61,7 @@ const STARTED_EXAMPLE: Static<typeof ScrubResponse> = {
 
 export function scrubRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
-    .get("/admin/scrub", () => source.scrub(), {
+    .get("/admin/scrub", ({ request }) => source.scrub(grantOf(request)), {
       ...requires(["cluster_read", "update_node_slots"]),
       response: { 200: response(ScrubResponse, "The scrub; `run` is null if none has run", DONE_EXAMPLE) },
       detail: {

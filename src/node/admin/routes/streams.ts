@@ -11,7 +11,7 @@ import { NAME_PARAMETER } from "../openapi/streams/shared.ts";
 import { StreamResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
-import { checkConfinement, confineStream } from "../service/confinement.ts";
+import { checkConfinement } from "../service/confinement.ts";
 
 const STREAM_EXAMPLE = {
   name: "/orders/live",
@@ -70,8 +70,8 @@ export function streamRoutes(source: AdminService) {
       const name = parseStreamName(`/${params.name}`);
       const segmentId = query.segment === undefined ? null : Number(query.segment);
       checkConfinement(grantOf(request), name);
-      const stream = await source.stream(name, segmentId);
-      return stream === null ? status(404, { error: `there is no stream ${name}` }) : confineStream(grantOf(request), stream);
+      const stream = await source.stream(name, segmentId, grantOf(request));
+      return stream === null ? status(404, { error: `there is no stream ${name}` }) : stream;
     },
     {
       ...requires("stream_inspect"),

@@ -3,6 +3,9 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { RATE_LIMITED } from "../../../api/http/routes/framework/operation-spec.ts";
+import type { ScopeInput } from "../../../domain/auth/scope.ts";
+import { hasOwnOperations } from "../../../domain/auth/scope-operations.ts";
+import { streamRightsOf } from "../../../domain/auth/stream-rights.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { TokenEntry } from "../../../metadata/state/entries.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -14,12 +17,24 @@ import { audits } from "../http/route-audit.ts";
 import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
-import { IssuedTokenResponse, IssueTokenRequest, TokensResponse } from "../schemas/tokens.ts";
+import { IssuedTokenResponse, IssueTokenRequest, TokenPreviewResponse, TokensResponse } from "../schemas/tokens.ts";
 import type { AdminService } from "../service/admin-service.ts";
 
 const TOKEN_EXAMPLE = { id: "chat/backend", scope: SCOPE_EXAMPLE, createdAtMs: 1_760_000_000_000 };
 
 const UNAVAILABLE = unavailable("This node is not serving, or the database does not respond");
+
+const INVALID_SCOPE = failure(
+  "The body is invalid, the scope would allow nothing, or an entry of its streams gives less than a wider one",
+  "scope has no audience",
+);
+const ID_TAKEN = failure("A token has this id", 'token "chat/backend" exists; revoke it first, or choose another id');
+
+const NEW_TOKEN_BODY = jsonBody(IssueTokenRequest, {
+  description: "The id and the scope of the new token",
+  example: { id: TOKEN_EXAMPLE.id, scope: SCOPE_EXAMPLE },
+  ifEmpty: { send: '{"id": ID, "scope": SCOPE}' },
+});
 
 const TokenParams = t.Object({ id: t.String({ description: "The token's id. It may contain slashes.", examples: ["chat/backend"] }) });
 
@@ -33,7 +48,15 @@ export function tokenRoutes(source: AdminService) {
           const { id, scope, createdAtMs, issuedBy } = token;
           const countsAgainst = scope.limitedIssuers?.map((issuer) => issuer.id);
           const usage = source.tokenUsage(token);
-          return { id, ...showScope(scope), createdAtMs, issuedBy, ...(countsAgainst && { countsAgainst }), ...(usage && { usage }) };
+          return {
+            id,
+            ...showScope(scope),
+            ...(hasOwnOperations(scope) && { streamRights: streamRightsOf(scope) }),
+            createdAtMs,
+            issuedBy,
+            ...(countsAgainst && { countsAgainst }),
+            ...(usage && { usage }),
+          };
         };
         return listResponse(exchangeOf(request), "tokens", tokens, describe);
       },
@@ -52,22 +75,17 @@ export function tokenRoutes(source: AdminService) {
     .post(
       "/admin/tokens",
       async ({ request, body, status }) => {
-        const scope = body.limits === undefined ? body.scope : { ...body.scope, limits: { ...body.limits, ...body.scope.limits } };
-        const issued = await source.change(({ tokens }) => tokens.issue(grantOf(request), body.id, scope));
+        const issued = await source.change(({ tokens }) => tokens.issue(grantOf(request), body.id, scopeInputOf(body)));
         return status(201, { ...issued, ...showScope(issued.scope) });
       },
       {
         ...requires("issue_token"),
         ...audits("issue_token", ({ body }: { body: { id: string } }) => body.id),
-        ...jsonBody(IssueTokenRequest, {
-          description: "The id and the scope of the new token",
-          example: { id: TOKEN_EXAMPLE.id, scope: SCOPE_EXAMPLE },
-          ifEmpty: { send: '{"id": ID, "scope": SCOPE}' },
-        }),
+        ...NEW_TOKEN_BODY,
         response: {
           201: response(IssuedTokenResponse, "The new token", { ...TOKEN_EXAMPLE, token: "Y2hhdC9iYWNrZW5k.SECRET" }),
-          400: failure("The body is invalid, or the scope would allow nothing", "scope has no audience"),
-          409: failure("A token has this id", 'token "chat/backend" exists; revoke it first, or choose another id'),
+          400: INVALID_SCOPE,
+          409: ID_TAKEN,
           413: BODY_TOO_LARGE,
           429: failure(
             `${RATE_LIMITED.description}. Also if the cluster has as many tokens as it can store`,
@@ -79,6 +97,32 @@ export function tokenRoutes(source: AdminService) {
           summary: "Issue a token",
           description:
             "The scope must lie within the caller's. The token is valid on every node at once. It can be issued before auth is turned on.",
+        },
+      },
+    )
+    .post(
+      "/admin/token-preview",
+      ({ request, body }) => {
+        const scope = source.loadedNode().tokens.preview(grantOf(request), body.id, scopeInputOf(body));
+        return { id: body.id, ...showScope(scope), streamRights: streamRightsOf(scope) };
+      },
+      {
+        ...requires("issue_token"),
+        ...NEW_TOKEN_BODY,
+        response: {
+          200: response(TokenPreviewResponse, "What the token would allow", {
+            id: TOKEN_EXAMPLE.id,
+            scope: SCOPE_EXAMPLE,
+            streamRights: [{ prefix: "/chat/", ops: ["read", "head", "list", "create", "append", "trim", "close", "delete", "view"] }],
+          }),
+          400: INVALID_SCOPE,
+          409: ID_TAKEN,
+          413: BODY_TOO_LARGE,
+          503: unavailable("The metadata is not loaded yet"),
+        },
+        detail: {
+          summary: "Preview a token",
+          description: "Checks a request to issue a token, and lists each of its streams with the operations on it. It issues nothing.",
         },
       },
     )
@@ -107,6 +151,10 @@ export function tokenRoutes(source: AdminService) {
         },
       },
     );
+}
+
+function scopeInputOf({ scope, limits }: typeof IssueTokenRequest.static): ScopeInput {
+  return limits === undefined ? scope : { ...scope, limits: { ...limits, ...scope.limits } };
 }
 
 function decodeId(raw: string): string {

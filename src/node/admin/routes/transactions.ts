@@ -36,8 +36,12 @@ async function list(source: AdminService, grant: Grant | null): Promise<typeof T
   const visible = transactions.filter(
     ({ streams }) => grant?.isConfined !== true || (streams.length > 0 && streams.every((name) => grant.covers(name))),
   );
+  // A group whose name begins with a slash belongs to that part of the namespace.
+  const isVisible = (group: string): boolean => grant?.isConfined !== true || !group.startsWith("/") || grant.covers(group);
   return {
-    transactions: visible.slice(0, ADMIN_ITEMS_MAX).map((each) => ({ ...each, streams: [...each.streams], groups: [...each.groups] })),
+    transactions: visible
+      .slice(0, ADMIN_ITEMS_MAX)
+      .map((each) => ({ ...each, streams: [...each.streams], groups: each.groups.filter(isVisible) })),
     transactionCount: visible.length,
     complete: isComplete,
   };

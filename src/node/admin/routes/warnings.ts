@@ -6,7 +6,6 @@ import { unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
 import { type Warnings, WarningsResponse } from "../schemas/warnings.ts";
 import type { AdminService } from "../service/admin-service.ts";
-import { confineWarnings } from "../service/confinement.ts";
 
 const EXAMPLE: Warnings = {
   nodes: [
@@ -23,16 +22,12 @@ const EXAMPLE: Warnings = {
 };
 
 export function warningRoutes(source: AdminService) {
-  return new Elysia({ tags: ["Cluster"] }).get(
-    "/admin/warnings",
-    async ({ request }) => confineWarnings(grantOf(request), await source.warnings()),
-    {
-      ...requires("cluster_read"),
-      response: { 200: response(WarningsResponse, "The warnings of each node", EXAMPLE), 503: unavailable("This node is starting") },
-      detail: {
-        summary: "List the warnings of all nodes",
-        description: "Each node reports the latest warnings in its log, and its failing subscriptions and background loops.",
-      },
+  return new Elysia({ tags: ["Cluster"] }).get("/admin/warnings", ({ request }) => source.warnings(grantOf(request)), {
+    ...requires("cluster_read"),
+    response: { 200: response(WarningsResponse, "The warnings of each node", EXAMPLE), 503: unavailable("This node is starting") },
+    detail: {
+      summary: "List the warnings of all nodes",
+      description: "Each node reports the latest warnings in its log, and its failing subscriptions and background loops.",
     },
-  );
+  });
 }

@@ -1,6 +1,6 @@
 /** The response schema of `GET /admin/activity`. */
 import { Type as t } from "@sinclair/typebox";
-import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
+import { Count, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Level } from "./memory.ts";
 
 const Duration = (description: string) => Nullable(t.Number({ minimum: 0, description: `${description}, in ms` }), "if there was none");
@@ -130,6 +130,16 @@ export const ActivityResponse = t.Object(
       limitBytes: Nullable(Count("Memory that the node may use"), "if that is unknown"),
       level: Level,
     }),
+    coveredAppends: t.Optional(
+      t.Object(
+        { recordsPerSec: Rate("Records appended"), bytesPerSec: Rate("Bytes appended") },
+        {
+          description:
+            "Present if the token is limited to some streams: the appends to those on this node, in the last 10 to 20 s. " +
+            "Such a token gets only its own `subscriptions`, no `samples` or `errors`, and 0 for `readers`, `kafka`, `streams`, `caches` and the sizes of `backlog` and `uploads`",
+        },
+      ),
+    ),
   },
   { $id: "Activity" },
 );

@@ -41,6 +41,7 @@ export const CatalogResponse = t.Object(
     items: t.Array(t.Union([CatalogStream, CatalogFolder]), { maxItems: CATALOG_ITEMS_MAX, description: "In byte order of their names" }),
     next: Nullable(t.String({ description: "The `cursor` that continues the list, even after a short or empty page" }), "at the end"),
     scanned: Count("Names that this request examined"),
+    isLimited: t.Optional(t.Literal(true, { description: "Present if the token may not list every name with this prefix" })),
   },
   { $id: "Catalog" },
 );

@@ -1,7 +1,7 @@
 /** The schemas of the routes about tokens. */
 
 import { Type as t } from "@sinclair/typebox";
-import { ScopeSchema, SHOWN_SCOPE, TokenId } from "../../../wire/schemas/identity.ts";
+import { ScopeSchema, SHOWN_SCOPE, StreamRightsSchema, TokenId } from "../../../wire/schemas/identity.ts";
 import { Count, Timestamp } from "../../../wire/schemas/parts.ts";
 import { limitsSchema } from "../../../wire/schemas/token-limits.ts";
 
@@ -20,6 +20,8 @@ export const IssuedTokenResponse = t.Object(
   },
   { $id: "IssuedToken" },
 );
+
+export const TokenPreviewResponse = t.Object({ id: TokenId, ...SHOWN_SCOPE, streamRights: StreamRightsSchema }, { $id: "TokenPreview" });
 
 const Usage = t.Object(
   {
@@ -41,6 +43,10 @@ export const TokensResponse = t.Object(
       t.Object({
         id: TokenId,
         ...SHOWN_SCOPE,
+        streamRights: t.Optional({
+          ...StreamRightsSchema,
+          description: `${StreamRightsSchema.description}. Absent if no entry has operations of its own`,
+        }),
         createdAtMs: Timestamp("When it was issued"),
         issuedBy: t.String({ description: "Id of the issuing token. Empty for a first token, and for one issued without auth" }),
         countsAgainst: t.Optional(t.Array(t.String(), { description: "Ids of the issuers whose limits it shares, nearest first" })),

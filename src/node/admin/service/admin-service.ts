@@ -6,7 +6,7 @@ import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
-import type { TokenEntry } from "../../../metadata/state/entries.ts";
+import type { StreamEntry, TokenEntry } from "../../../metadata/state/entries.ts";
 import type { ObjectStats, View } from "../../../metadata/state/view.ts";
 import type { Accounts } from "../../../services/auth/accounts.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
@@ -15,6 +15,7 @@ import type { FailoverEvent, MoveEvent } from "../../../services/ownership/clust
 import type { CatalogRequest } from "../../../services/streams/listing/catalog.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
+import { describeSubscriptions } from "../metrics/activity.ts";
 import type { MetricsCollector } from "../metrics/collector.ts";
 import type { ClusterResponse, ReadyResponse } from "../schemas/cluster.ts";
 import type { GcRequest, GcResponse } from "../schemas/gc.ts";
@@ -25,6 +26,16 @@ import type { SurveyDeps } from "../space/survey.ts";
 import { describeBusiestStreams } from "./busiest-streams.ts";
 import { describeCatalog } from "./catalog.ts";
 import type { ClusterActs } from "./cluster-audit.ts";
+import {
+  confineActivity,
+  confineCluster,
+  confineNodes,
+  confineWarnings,
+  refuseConfined,
+  seesOnlyOwnLoad,
+  subscriptionRootsOf,
+} from "./confinement.ts";
+import { CoveredStreams, coversEntry } from "./covered-streams.ts";
 import { describeKept, releaseKept } from "./kept-remains.ts";
 import { describeMemory } from "./memory.ts";
 import { describeNodes, statusLookupOf } from "./nodes.ts";
@@ -60,30 +71,44 @@ export type AdminService = ReturnType<typeof createAdminService>;
 export function createAdminService(deps: AdminServiceDeps) {
   const { settings, clock, core, advertisedAddress } = deps;
   const largestStreams = new LargestStreams();
+  const coveredStreams = new CoveredStreams(clock, deps.work);
+  const countCovered = (grant: Grant) => coveredStreams.count(core()?.metadata.view ?? null, grant);
   return {
     /** The node, for a route that reads it. Throws `unavailable` until the metadata is loaded. */
     loadedNode: () => requireLoaded(core()),
     /** Runs a change on the node. Rejects with `unavailable` unless it is serving, and with `unknown_outcome` if that takes too long. */
     change: async <Result>(run: (node: NodeCore) => Promise<Result>) => withTimeout(clock, run(requireReady(core()))),
     ready: () => describeReadiness(deps),
-    cluster: () => describeCluster(deps),
-    activity: (sinceMs: number | null) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
+    cluster: async (grant: Grant | null) => {
+      const cluster = describeCluster(deps, grant);
+      return grant?.isConfined === true ? confineCluster(cluster, await countCovered(grant)) : cluster;
+    },
+    activity: async (sinceMs: number | null, grant: Grant | null) => {
+      await takeTurn(deps.work, "admin");
+      const activity = deps.collector.activity(sinceMs);
+      if (grant?.isConfined !== true) return activity;
+      return confineActivity(activity, {
+        subscriptions: describeSubscriptions(core()?.subscriptions.countUnder(subscriptionRootsOf(grant))),
+        appends: deps.collector.history?.appendRatesOf((name) => grant.covers(name)) ?? { recordsPerSec: 0, bytesPerSec: 0 },
+      });
+    },
     memory: (grant: Grant | null) =>
       takeTurn(deps.work, "admin").then(() => describeMemory(requireLoaded(core()), deps.collector.stats(), grant)),
     history: () => deps.collector.history,
-    warnings: async () => {
+    warnings: async (grant: Grant | null) => {
       const { warnings } = deps.collector;
       if (warnings === null || core()?.metadata.registration == null) throw starting();
-      return warnings.read();
+      return confineWarnings(grant, await warnings.read(grant?.isConfined === true ? subscriptionRootsOf(grant) : undefined));
     },
     recentActs: deps.recentActs,
     metrics: () => deps.collector.metrics(),
     picoUrl: deps.picoUrl,
     durableStreamsUrl: deps.durableStreamsUrl,
-    nodes: () => {
+    nodes: async (grant: Grant | null) => {
       const node = core();
       if (node === null) return { nodes: [], nodeCount: 0 };
-      return describeNodes(node.metadata, settings.nodeId, statusLookupOf(node, clock));
+      const nodes = describeNodes(node.metadata, settings.nodeId, statusLookupOf(node, clock));
+      return seesOnlyOwnLoad(grant) ? confineNodes(nodes, await countCovered(grant), describeTransfers(node.metadata.view, grant)) : nodes;
     },
     transfer: async (request: typeof TransferRequest.static) => withTimeout(clock, requestTransfer(requireReady(core()), clock, request)),
     setSlots: async (nodeId: number, slots: number) => {
@@ -93,7 +118,10 @@ export function createAdminService(deps: AdminServiceDeps) {
     removeNode: async (nodeId: number) => withTimeout(clock, removeNode(requireReady(core()), nodeId)),
     signIn: async () => (await deps.signIn?.describe()) ?? null,
     tokenUsage: (token: TokenEntry) => deps.accounts?.()?.usageOf(token) ?? null,
-    scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
+    scrub: (grant: Grant | null) => {
+      refuseConfined(grant, "a scrub");
+      return describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds);
+    },
     /** Returns null if a scrub is already running. */
     startScrub: (request: typeof StartScrubRequest.static) => {
       const node = requireReady(core());
@@ -135,11 +163,12 @@ export function createAdminService(deps: AdminServiceDeps) {
       return largestStreams.list({ ...stores, node, clock, log: deps.log, clusterId: settings.clusterId }, request);
     },
     /** Returns null if no stream has the name. A topic needs `segmentId`. */
-    stream: async (name: string, segmentId: number | null) => {
+    stream: async (name: string, segmentId: number | null, grant: Grant | null) => {
       const node = requireLoaded(core());
       await node.queues.revealOutput(name, "read");
       const entry = findStream(node.metadata.view, name, segmentId);
-      return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() });
+      const isVisible = (other: string): boolean => grant?.isConfined !== true || grant.covers(other);
+      return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() }, isVisible);
     },
   };
 }
@@ -191,7 +220,7 @@ export function describeReadiness({ settings, core, isServing }: ReadinessDeps):
   };
 }
 
-function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps): typeof ClusterResponse.static {
+function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps, grant: Grant | null): typeof ClusterResponse.static {
   const node = core();
   const view = node?.metadata.view ?? null;
   const { levels, prepared, destroyed, oldestDestroyedIndex } = view?.objectStats() ?? NO_OBJECTS;
@@ -232,10 +261,17 @@ function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps
     mirror: node?.mirror?.isActive === true ? node.mirror.stats : null,
     scrub: summarizeScrub(node?.maintenance.scrubber.run ?? null),
     leaseHolder: node?.metadata.lease == null ? null : node.metadata.isLeaseHeld,
-    pendingTransfers: view === null ? [] : describeTransfers(view),
+    pendingTransfers: view === null ? [] : describeTransfers(view, grant),
     failovers: (node?.history.failovers ?? []).map(describeFailover),
     moves: (node?.history.moves ?? []).map(describeMove),
-    busiestStreams: node === null ? [] : describeBusiestStreams(node.metadata.view, (name) => node.trafficOf(name)),
+    busiestStreams:
+      node === null
+        ? []
+        : describeBusiestStreams(
+            node.metadata.view,
+            (name) => node.trafficOf(name),
+            (entry) => isVisibleTo(grant, node.metadata.view, entry),
+          ),
   };
 }
 
@@ -263,11 +299,15 @@ function describeGcRejections(
   return { refused, refusedSinceMs, lastRefusal };
 }
 
-function describeTransfers(view: View): (typeof ClusterResponse.static)["pendingTransfers"] {
+function isVisibleTo(grant: Grant | null, view: View, entry: StreamEntry): boolean {
+  return grant?.isConfined !== true || coversEntry(view, grant, entry);
+}
+
+function describeTransfers(view: View, grant: Grant | null): (typeof ClusterResponse.static)["pendingTransfers"] {
   const transfers: (typeof ClusterResponse.static)["pendingTransfers"] = [];
   for (const entry of view.transferringStreams()) {
     const { streamId, transfer } = entry;
-    if (transfer === null) continue;
+    if (transfer === null || !isVisibleTo(grant, view, entry)) continue;
     transfers.push({ streamId, fromNode: view.ownerOf(entry)?.owner.name.nodeId ?? null, toNode: transfer.toNodeId });
     if (transfers.length === ADMIN_ITEMS_MAX) break;
   }

@@ -2,6 +2,7 @@
 import type { Static } from "@sinclair/typebox";
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { type AppendRates, type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { BUSIEST_STREAMS_MAX, type BusyStreamResponse } from "../schemas/traffic.ts";
 import { topicOf } from "./topic-segments.ts";
@@ -9,6 +10,7 @@ import { topicOf } from "./topic-segments.ts";
 export function describeBusiestStreams(
   view: View,
   trafficOf: (name: RegistrationName) => TrafficReport | null,
+  isVisible: (entry: StreamEntry) => boolean,
 ): Static<typeof BusyStreamResponse>[] {
   // A stream that has just moved is in the reports of both nodes.
   const sums = new Map<number, AppendRates>();
@@ -22,7 +24,7 @@ export function describeBusiestStreams(
   const busiest: Static<typeof BusyStreamResponse>[] = [];
   for (const [streamId, rates] of [...sums].sort(([, left], [, right]) => weightOf(right) - weightOf(left))) {
     const entry = view.streamById(streamId);
-    if (entry === null || entry.isDeleted || weightOf(rates) === 0) continue;
+    if (entry === null || entry.isDeleted || weightOf(rates) === 0 || !isVisible(entry)) continue;
     busiest.push({
       name: entry.name,
       streamId,

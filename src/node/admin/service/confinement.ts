@@ -1,6 +1,7 @@
-/** Hides the names of other streams in admin responses from a token that is limited to some streams. */
+/** Hides the names and counts of other streams in admin responses from a token that is limited to some streams. */
 
-import { matches } from "../../../domain/auth/matcher.ts";
+import { matches, type TextMatcher } from "../../../domain/auth/matcher.ts";
+import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
 import { ACT_TARGETS } from "../../../services/audit/acts.ts";
 import type { AuditEntry } from "../../../services/audit/entry.ts";
 import { type Grant, mayViewConsumers, mayViewConsumersUnder } from "../../../services/auth/grant.ts";
@@ -10,15 +11,17 @@ import { sourceOfQueue } from "../../../services/queues/definitions/directory.ts
 import { QueueAccess } from "../../../services/queues/definitions/queue-access.ts";
 import { queueOfStream, queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
 import type { NodeCore } from "../../core/node-core.ts";
+import { NO_CACHE } from "../metrics/activity.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { AuditedAct } from "../schemas/audit.ts";
-import type { ClusterResponse, StreamResponse } from "../schemas/cluster.ts";
+import type { ClusterResponse, NodesResponse } from "../schemas/cluster.ts";
 import type { Warnings } from "../schemas/warnings.ts";
 import type { ClusterActs } from "./cluster-audit.ts";
+import type { CoveredCounts } from "./covered-streams.ts";
 
 type Act = typeof AuditedAct.static;
 type Cluster = typeof ClusterResponse.static;
-type Stream = typeof StreamResponse.static;
+type Nodes = typeof NodesResponse.static;
 
 export const HIDDEN = "hidden from a token that is limited to some streams";
 
@@ -42,35 +45,79 @@ export async function listVisible(
   return entries.filter((entry) => access.isListed(queueOfStream(entry.name), sourceOfQueue(entry))).map(({ name }) => queueOfStream(name));
 }
 
-export function confineCluster(grant: Grant | null, cluster: Cluster): Cluster {
-  if (grant?.isConfined !== true) return cluster;
-  return { ...cluster, busiestStreams: cluster.busiestStreams.filter(({ name, topic }) => grant.covers(topic?.name ?? name)) };
+/** Throws `permission_denied` if the token is limited to some streams, unless it manages the nodes, for which it needs `what`. */
+export function refuseConfined(grant: Grant | null, what: string): void {
+  if (!seesOnlyOwnLoad(grant)) return;
+  throw grant.refusal(`is limited to some streams, but ${what} concerns all; use a token without streams`);
 }
 
-/** Log messages and subscriptions may name any stream. */
-export function confineActivity(grant: Grant | null, activity: Activity): Activity {
-  if (grant?.isConfined !== true) return activity;
+/** A token that manages nodes must see all that they hold. Otherwise it would take a node for drained that has other streams. */
+export function seesOnlyOwnLoad(grant: Grant | null): grant is Grant {
+  return grant?.isConfined === true && !grant.allowsSomewhere("update_node_slots");
+}
+
+/** Data objects are shared by many streams, and past moves are known only by their number, so neither can be counted for one token. */
+export function confineCluster(cluster: Cluster, { plainStreamCount, jobOutputCount, topicCount, segmentCount }: CoveredCounts): Cluster {
   return {
-    ...activity,
-    errors: [],
-    subscriptions: confineSubscriptions(grant, activity.subscriptions),
-    loops: activity.loops.map(hideLastError),
+    ...cluster,
+    streamCount: plainStreamCount + segmentCount,
+    plainStreamCount,
+    jobOutputCount,
+    topicCount,
+    segmentCount,
+    objectCount: 0,
+    streamSetObjectCount: 0,
+    streamObjectCount: 0,
+    preparedObjectCount: 0,
+    levels: [],
+    failovers: cluster.failovers.map((failover) => ({ ...failover, streamCount: 0 })),
+    moves: [],
+    isLimited: true,
   };
 }
 
+/** `transfers` are those of the token's streams. */
+export function confineNodes(all: Nodes, { owned }: CoveredCounts, transfers: Cluster["pendingTransfers"]): Nodes {
+  const nodes = all.nodes.map((node) => ({
+    ...node,
+    openingCount: owned.get(node.nodeId) ?? 0,
+    placedCount: transfers.filter(({ toNode }) => toNode === node.nodeId).length,
+    openStreams: null,
+    backlogBytes: null,
+    appendRecordsPerSec: null,
+    appendBytesPerSec: null,
+  }));
+  return { ...all, nodes, isLimited: true };
+}
+
+/** Log messages may name any stream. A node counts requests, readers, connections and buffered bytes only in total. */
+export function confineActivity(activity: Activity, own: Pick<Activity, "subscriptions"> & { readonly appends: AppendRates }): Activity {
+  return {
+    ...activity,
+    samples: [],
+    backlog: { ...activity.backlog, walBytes: 0, unuploadedBytes: 0, undurableBytes: 0, segmentsInFlight: 0, oldestAgeMs: null },
+    caches: { log: NO_CACHE, block: NO_CACHE },
+    uploads: { count: 0, failures: activity.uploads.failures, objects: 0, bytes: 0 },
+    loops: activity.loops.map(hideLastError),
+    errors: [],
+    readers: { longPoll: 0, sse: 0, parked: 0 },
+    kafka: { connections: 0, requests: 0, errors: 0, receivedBytes: 0, sentBytes: 0 },
+    subscriptions: own.subscriptions,
+    streams: { count: 0, open: 0 },
+    coveredAppends: own.appends,
+  };
+}
+
+/** The nodes have already left out the subscriptions of others. */
 export function confineWarnings(grant: Grant | null, warnings: Omit<Warnings, "isLimited">): Warnings {
   if (grant?.isConfined !== true) return { ...warnings, isLimited: false };
-  const nodes = warnings.nodes.map((node) => ({
-    ...node,
-    errors: [],
-    subscriptions: confineSubscriptions(grant, node.subscriptions),
-    failingLoops: node.failingLoops.map(hideLastError),
-  }));
+  const nodes = warnings.nodes.map((node) => ({ ...node, errors: [], failingLoops: node.failingLoops.map(hideLastError) }));
   return { ...warnings, nodes, isLimited: true };
 }
 
-function confineSubscriptions(grant: Grant, subscriptions: Activity["subscriptions"]): Activity["subscriptions"] {
-  return { ...subscriptions, failing: subscriptions.failing.filter(({ root }) => mayViewConsumersUnder(grant, `${root}/`)) };
+/** Returns the streams under which the token may view subscriptions, in a form that can be sent to another node. */
+export function subscriptionRootsOf(grant: Grant): TextMatcher[] {
+  return grant.streamsAllowing("view").filter((matcher) => "prefix" in matcher && mayViewConsumersUnder(grant, matcher.prefix));
 }
 
 function hideLastError(loop: Activity["loops"][number]): Activity["loops"][number] {
@@ -115,14 +162,4 @@ export function confineActs(grant: Grant | null, acts: ClusterActs["acts"]): Act
 
 function toListed({ queueSource: _source, groupStreams: _streams, hasSeveralTargets: _several, ...act }: ClusterActs["acts"][number]): Act {
   return act;
-}
-
-export function confineStream(grant: Grant | null, stream: Stream): Stream {
-  if (grant?.isConfined !== true) return stream;
-  const { fork, forks } = stream;
-  return {
-    ...stream,
-    fork: fork?.name == null || grant.covers(fork.name) ? fork : { ...fork, name: null },
-    forks: { ...forks, items: forks.items.filter(({ name }) => grant.covers(name)) },
-  };
 }

@@ -29,11 +29,12 @@ export interface DescribeStreamDeps {
   readonly erasures: Pick<Erasures, "statusInView">;
 }
 
-/** Reads the stream's data objects from the store. Everything else is in memory. */
+/** Reads the stream's data objects from the store. Everything else is in memory. `isVisible` selects the other streams that it may name. */
 export async function describeStream(
   { streamId }: StreamEntry,
   { metadata, engine, streams, erasures }: DescribeStreamDeps,
   local: LocalNode,
+  isVisible: (name: string) => boolean,
 ): Promise<Description | null> {
   const { view } = metadata;
   // Fetch one extra to detect truncation.
@@ -66,8 +67,8 @@ export async function describeStream(
     createdAtMs: entry.createdAtMs,
     deadlineMs: streams.deadlineOf(entry),
     deleted: entry.isDeleted,
-    fork: describeSource(view, entry),
-    forks: describeForks(view, entry),
+    fork: describeSource(view, entry, isVisible),
+    ...describeForks(view, entry, isVisible),
     objects: describeObjects(objects),
     serving: stats === null ? null : describeServing(stats),
     ...(erasure !== null && { erasure: { ...erasure, unreached: [...erasure.unreached] } }),
@@ -91,18 +92,25 @@ function describeOwner(
   return { ownerNodeId: owner.name.nodeId, ownerAdvertisedAddress: pico ?? durableStreams ?? "", ownerLocal: false };
 }
 
-function describeSource(view: View, { fork }: StreamEntry): Description["fork"] {
+function describeSource(view: View, { fork }: StreamEntry, isVisible: (name: string) => boolean): Description["fork"] {
   if (fork === null) return null;
-  return { name: view.streamById(fork.sourceId)?.name ?? null, streamId: fork.sourceId, offset: fork.offset };
+  const name = view.streamById(fork.sourceId)?.name ?? null;
+  const source = { streamId: fork.sourceId, offset: fork.offset };
+  return name === null || isVisible(name) ? { name, ...source } : { name: null, isHidden: true, ...source };
 }
 
-function describeForks(view: View, entry: StreamEntry): Description["forks"] {
+function describeForks(
+  view: View,
+  entry: StreamEntry,
+  isVisible: (name: string) => boolean,
+): Pick<Description, "forks" | "hasHiddenForks"> {
   const items: Description["forks"]["items"] = [];
+  let hiddenCount = 0;
   for (const { name, streamId, fork, isDeleted } of view.forksOf(entry.streamId)) {
-    if (items.length === ADMIN_ITEMS_MAX) break;
-    items.push({ name, streamId, offset: fork?.offset ?? 0, deleted: isDeleted });
+    if (!isVisible(name)) hiddenCount += 1;
+    else if (items.length < ADMIN_ITEMS_MAX) items.push({ name, streamId, offset: fork?.offset ?? 0, deleted: isDeleted });
   }
-  return { count: entry.forkCount, items };
+  return { forks: { count: entry.forkCount - hiddenCount, items }, ...(hiddenCount > 0 && { hasHiddenForks: true }) };
 }
 
 function describeObjects({ objects, coveringCount, isComplete }: StreamObjects): Description["objects"] {

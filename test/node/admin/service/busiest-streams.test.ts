@@ -6,7 +6,11 @@ import { append, create, entryOf, NodeGroup, ownerOf, startTransfer } from "../.
 import { settled } from "../../../support/manual-clock.ts";
 
 function busiestOn(node: NodeCore): ReturnType<typeof describeBusiestStreams> {
-  return describeBusiestStreams(node.metadata.view, (name) => node.trafficOf(name));
+  return describeBusiestStreams(
+    node.metadata.view,
+    (name) => node.trafficOf(name),
+    () => true,
+  );
 }
 
 test("a stream that moved is listed once, with its new owner, while each node shows the appends that it served", async () => {

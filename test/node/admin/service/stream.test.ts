@@ -27,7 +27,7 @@ async function inspect(node: TestNode, name: string) {
   const entry = node.metadata.view.streamByName(name);
   if (entry === null) throw new Error(`no stream ${name}`);
   const { metadata, engine, streams } = node;
-  const result = await describeStream(entry, { metadata, engine, streams, erasures: { statusInView: () => null } }, LOCAL);
+  const result = await describeStream(entry, { metadata, engine, streams, erasures: { statusInView: () => null } }, LOCAL, () => true);
   if (result === null) throw new Error(`stream ${name} is gone`);
   // JSON has no bigint: the listener writes its digits.
   const sent = { ...result, ttlSeconds: result.ttlSeconds === null ? null : Number(result.ttlSeconds) };

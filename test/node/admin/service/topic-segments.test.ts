@@ -50,7 +50,11 @@ test("a busy partition is listed with its topic", async () => {
   await createTopic(node, "/orders", { partitions: 2 });
   await append(node, "partition 1 of /orders", "x");
   await group.clock.advance(2000);
-  expect(describeBusiestStreams(node.metadata.view, (name) => node.trafficOf(name))).toMatchObject([
-    { name: "partition 1 of /orders", topic: { name: "/orders", segment: 1 } },
-  ]);
+  expect(
+    describeBusiestStreams(
+      node.metadata.view,
+      (name) => node.trafficOf(name),
+      () => true,
+    ),
+  ).toMatchObject([{ name: "partition 1 of /orders", topic: { name: "/orders", segment: 1 } }]);
 });

@@ -15,7 +15,7 @@ import { Ref } from "../../../../wire/schemas/queues.ts";
 import type { Call } from "../framework/call.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { routeOf } from "../framework/route.ts";
-import { onQueue } from "./queue-permissions.ts";
+import { atLeast, onQueue } from "./queue-permissions.ts";
 import { FAMILY, jobsOf, REF, WITH_BODY } from "./queues.ts";
 
 const AUDITED_REFS_MAX = 3;
@@ -123,7 +123,9 @@ export const cancelMany = route({
   path: "/_sys/queues/{queue}/cancels",
   audit: "handler",
   // The rights to retry are enough for some cancels, so the service checks each.
-  permission: (grant) => requireAction(grant, grant.allowsSomewhere("append") && grant.allowsSomewhere("read") ? "redrive" : "purge"),
+  permission: atLeast("consume", (grant) =>
+    requireAction(grant, grant.allowsSomewhere("append") && grant.allowsSomewhere("read") ? "redrive" : "purge"),
+  ),
   isDestructive: true,
   summary: "Cancel several jobs",
   description:

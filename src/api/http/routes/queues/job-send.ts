@@ -1,4 +1,5 @@
 /** `POST /_sys/queues/{queue}/messages`, which sends one job and returns its reference. */
+
 import { type Static, Type as t } from "@sinclair/typebox";
 import { RECORD_HEADERS_MAX } from "../../../../domain/limits.ts";
 import type { RecordHeader } from "../../../../engine/records/record.ts";
@@ -19,6 +20,7 @@ import { fieldOfMisnamedHeader } from "../../pipeline/dropped-fields.ts";
 import type { HeaderRecord } from "../../server/exchange.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { routeOf } from "../framework/route.ts";
+import { onQueue } from "./queue-permissions.ts";
 import { FAMILY, queuesOf, REF, WITH_BODY } from "./queues.ts";
 
 const Text = (description: string) => Omissible(t.String({ description }));
@@ -93,7 +95,7 @@ export const send = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/queues/{queue}/messages",
   audit: "none",
-  permission: (grant) => grant.require("append"),
+  permission: onQueue("send"),
   // An option in the query, such as `?delayMs=`, would otherwise be ignored.
   isDestructive: true,
   traffic: "append",
