@@ -155,12 +155,14 @@ export async function redriveFamily(name, progress, onPart = () => {}) {
   }
 }
 
-/** Returns the set of those letters' references that a bulk redrive must skip, because their parents have gone on without them. */
+/**
+ * Returns the set of those letters' references that a bulk redrive must skip, because newer jobs have taken their ids, or their parents have
+ * gone on without them.
+ */
 export async function findAbandoned(name, letters) {
   const abandoned = new Set();
-  const children = letters.filter(({ parent, isBrief }) => parent !== undefined || isBrief);
-  for (let at = 0; at < children.length; at += WITHHELD_PER_REQUEST_MAX) {
-    const refs = children.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
+  for (let at = 0; at < letters.length; at += WITHHELD_PER_REQUEST_MAX) {
+    const refs = letters.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
     for (const ref of (await waitingOutLimits(() => sendJson("POST", `${queuePath(name)}/abandoned`, { refs }))).refs) abandoned.add(ref);
   }
   return abandoned;

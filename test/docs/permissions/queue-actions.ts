@@ -358,7 +358,7 @@ export const QUEUE_ACTIONS: Actions = {
     prepare: createDeadJob,
     ways: { HTTP: request("GET", "/messages/{ref}/rerun") },
   },
-  "find the children that a redrive skips": {
+  "find the letters that a redrive skips": {
     prepare: createDeadJob,
     ways: { HTTP: request("POST", "/abandoned", { refs: [] }) },
   },

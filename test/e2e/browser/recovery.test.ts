@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { PermanentError, PicoClient, type PicoQueue, type QueueHandler } from "../../../src/client/index.ts";
+import { eventually } from "../../support/eventually.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
@@ -100,6 +101,23 @@ describeInBrowser("recovering a workflow", () => {
       await stateIs(page, "replaced");
       await work({ edited: runSteps });
       expect(await queue.job(ref).result()).toEqual(["old", "new", "new"]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a redrive of the matching letters leaves one whose id a newer job has taken",
+    async () => {
+      const queue = await createQueue("resent", { deduplicationMs: 1 });
+      await queue.send("first order", { id: "order" });
+      await queue.send("other order");
+      await work({ resent: fail });
+      await eventually(async () => (await queue.job(await queue.send("again", { id: "order" })).describe()).state === "ready");
+      const page = await dashboard.open("#/queues/resent?tab=dead&search=order");
+      await button(page, "Redrive 2 matching").click();
+      await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
+      await page.getByText("left 1 letter whose id a newer job has taken").waitFor();
+      expect(await queue.describe()).toMatchObject({ ready: 2, dead: 1 });
     },
     TEST_MS_MAX,
   );
