@@ -7,7 +7,7 @@ import { findJob, sendJob } from "./api.js";
 
 const COPY_TEXT =
   "It gets the same key, priority and headers, except pico-* headers such as an id, subject, schedule or file name. " +
-  "It runs from the start and without its old delay, here and in any other queue of this source.";
+  "It runs from the start and without its old delay, and no other reader of the source gets it.";
 export const SEND_AGAIN_TEXT = `A new job is sent with the same body. ${COPY_TEXT}`;
 export const GENERATED_ID_PREFIX = "dashboard-";
 /** SQS consumers tell messages apart by this header. */
@@ -42,6 +42,7 @@ export function sendAgain(name, { body, body_b64, key, key_b64, headers, priorit
     headers: ownHeaders,
     id,
     priority,
+    private: true,
     ...(hasOutput && { output: true }),
   });
 }

@@ -100,6 +100,36 @@ describe("a rerun", () => {
   });
 });
 
+describe("a private send", () => {
+  test("runs only in its queue, and a repeat with its id returns the same job", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, SETTINGS);
+    const other = await createSibling(queue, "other", { source: "/jobs" });
+    const job = { body: "again", id: "resend-1", private: true };
+    const [ref, repeated] = await Promise.all([queue.post(job), queue.post(job)]);
+    expect([repeated, await queue.refOf("resend-1"), await tailOf(queue, "/jobs")]).toEqual([ref, ref, 0]);
+    expect([await other.receive(), await queue.fates(ref)]).toEqual([[], ["ready"]]);
+    await queue.ackAll();
+    expect([await queue.post(job), await queue.fates(ref), await queue.receive()]).toEqual([ref, ["succeeded"], []]);
+  });
+
+  test("is cancelled by an erasure, although no job has died", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, SETTINGS);
+    const ref = await queue.post({ ...ERASED, private: true });
+    await erase(queue);
+    expect([await queue.fates(ref), await queue.receive()]).toEqual([["cancelled"], []]);
+  });
+
+  test.each([{ delayMs: 5 }, { unique: "a" }])("refuses %j", async (option) => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, SETTINGS);
+    expect(await queue.errorOf("POST", "/messages", { body: "a", private: true, ...option })).toContain(
+      "neither a delay nor a unique name",
+    );
+  });
+});
+
 describe("a redrive out of a dead-letter queue", () => {
   const READERS: Record<string, (queue: JobRequests) => Promise<unknown>> = {
     "a group": ({ node }) => commit(node.core, 0),

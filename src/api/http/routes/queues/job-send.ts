@@ -2,16 +2,16 @@
 
 import { type Static, Type as t } from "@sinclair/typebox";
 import { RECORD_HEADERS_MAX } from "../../../../domain/limits.ts";
-import type { RecordHeader } from "../../../../engine/records/record.ts";
+import type { NewRecord, RecordHeader } from "../../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../../lib/bytes.ts";
 import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import { stampSubject } from "../../../../services/auth/subject.ts";
 import type { QueueService } from "../../../../services/queues/definitions/queue-service.ts";
 import { textHeader } from "../../../../services/queues/definitions/record-headers.ts";
 import { PICO_HEADERS } from "../../../../wire/header-names.ts";
-import { formatRef, JOB_HEADERS, JOB_PRIORITY_MAX, refPrefixOf } from "../../../../wire/jobs.ts";
+import { formatRef, JOB_HEADERS, JOB_PRIORITY_MAX, type JobOrigin, refPrefixOf } from "../../../../wire/jobs.ts";
 import { invalidMember } from "../../../../wire/json-object.ts";
-import { QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../../wire/queue-settings.ts";
+import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../../wire/queue-settings.ts";
 import { Nullable } from "../../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../../wire/schemas/read-value.ts";
 import { NewHeader } from "../../../../wire/schemas/records.ts";
@@ -41,6 +41,7 @@ const NewJob = t.Object(
       t.Integer({ minimum: -JOB_PRIORITY_MAX, maximum: JOB_PRIORITY_MAX, description: "Higher goes first, if the queue is `fair`" }),
     ),
     output: Omissible(t.Boolean({ description: "Stores the job's progress and result" })),
+    private: Omissible(t.Boolean({ description: "Keeps the job out of the source, so that no other reader gets it. It has no delay" })),
   },
   { $id: "NewJob", additionalProperties: false },
 );
@@ -91,6 +92,14 @@ function headersOf(
   return headers;
 }
 
+/** A private job is not read from the source, where a queue applies delays and unique names. */
+function sendPrivate(queues: QueueService, queue: string, record: NewRecord): Promise<JobOrigin> {
+  if (record.headers.some(({ name }) => name === MESSAGE_HEADERS.deliverAt || name === JOB_HEADERS.unique)) {
+    throw invalidBody('a private job can have neither a delay nor a unique name; leave out "private", or "delayMs" and "unique"');
+  }
+  return queues.sendPrivate(queue, record);
+}
+
 export const send = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/queues/{queue}/messages",
@@ -126,7 +135,9 @@ export const send = routeOf(FAMILY)({
       throw invalidBody(`the job has ${headers.length} headers with those of its options, the limit is ${RECORD_HEADERS_MAX}; send fewer`);
     }
     const records = stampSubject([{ ...given, headers }], call.exchange.grant?.subject ?? null);
-    const { segmentId = 0, offset, timestampMs } = await queues.send(queue, records);
+    const [record] = records;
+    const sending = job.private === true && record !== undefined ? sendPrivate(queues, queue, record) : queues.send(queue, records);
+    const { segmentId = 0, offset, timestampMs } = await sending;
     return call.respond(201, { ref: formatRef(refPrefixOf(queue), { segmentId, offset, timestampMs }) });
   },
 });
