@@ -15,6 +15,9 @@ import type { FileRow, ReadContext } from "./reader.ts";
 import { READER_CHANGES } from "./reader-version.ts";
 import { textLines } from "./text-lines.ts";
 
+const CAPITAL_N = 0x4e;
+const CAPITAL_I = 0x49;
+
 export function* readJsonLines(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
   const exportedRows = new ExportedRows(context, "jsonl");
   let isExported: boolean | null = context.isPlain ? false : null;
@@ -39,6 +42,8 @@ export function* readJsonLines(file: InputFile, context: ReadContext): Generator
 
 /** `JSON.parse` rejects the bare `NaN` and `Infinity` that Python writes, so they become strings. Returns `bytes` if it has none. */
 function withQuotedNotFinite(bytes: Uint8Array): Uint8Array {
+  // A search for one byte is much faster than one for a word.
+  if (!bytes.includes(CAPITAL_N) && !bytes.includes(CAPITAL_I)) return bytes;
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   if (!buffer.includes("NaN") && !buffer.includes("Infinity")) return bytes;
   const text = utf8Decoder.decode(bytes);
