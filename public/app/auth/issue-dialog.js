@@ -160,8 +160,8 @@ function matcherHint(noun, own) {
 }
 
 function groupsHint(own) {
-  const otherwise = own === undefined ? "any group on its streams" : `yours: ${formatNames(own) || "none"}`;
-  return `The groups that it may join, reset or delete. Leave it empty for ${otherwise}.`;
+  const otherwise = own === undefined ? "any group or queue on its streams" : `yours: ${formatNames(own) || "none"}`;
+  return `The groups that it may join, reset or delete, and the queues that it may use besides those whose names it covers. Leave it empty for ${otherwise}.`;
 }
 
 function expirySelect(ownExpiryMs) {
