@@ -13,7 +13,7 @@ import { SeededRandom } from "../../support/seeded-random.ts";
 
 const { failoverTimeoutMs } = coreSettings();
 const OLD_VERSION = 2;
-const REFUSAL = { code: "incompatible", message: expect.stringMatching(/upgrade all nodes to 0\.10\.0 first.* or stop all nodes/) };
+const REFUSAL = { code: "incompatible", message: expect.stringMatching(/upgrade all nodes to 0\.11\.0 first.* or stop all nodes/) };
 
 /** The node registers as an old release does, and has one record in its WAL, in the stream `/<nodeId>`. */
 async function startOld(group: NodeGroup, nodeId: number): Promise<NodeCore> {
