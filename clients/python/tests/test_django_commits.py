@@ -12,7 +12,7 @@ from datetime import timedelta
 import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.handlers.base import BaseHandler
-from django.db import IntegrityError, OperationalError, connection, connections, transaction
+from django.db import DataError, IntegrityError, OperationalError, connection, connections, transaction
 from django.test import TestCase, override_settings
 from django.utils import timezone
 
@@ -212,6 +212,15 @@ def test_a_commit_that_the_database_rejects_cancels_its_task(enqueue):
         execute("INSERT INTO pages VALUES (1), (1)")
         result = enqueue()
     assert is_cancelled(result)
+
+
+def test_a_commit_after_a_failed_query_cancels_its_task_because_postgres_rolls_back(enqueue):
+    with transaction.atomic():
+        execute("INSERT INTO pages DEFAULT VALUES")
+        result = enqueue()
+        with contextlib.suppress(DataError):
+            execute("SELECT 1 / 0")
+    assert (count_pages.func(), is_cancelled(result)) == (0, True)
 
 
 @pytest.mark.parametrize("end", [lambda: connection.close(), lambda: execute("SELECT pg_terminate_backend(pg_backend_pid())")])

@@ -28,9 +28,13 @@ def cancel_tasks(refs_by_queue: dict[tuple[TaskQueues, str], list[str]]) -> None
         finally:
             has_ended.set()
 
-    if refs_by_queue:
-        start_in_thread(cancel_all)
-        has_ended.wait(CANCEL_WAIT_SECONDS)
+    if not refs_by_queue:
+        return
+    start_in_thread(cancel_all)
+    if not has_ended.wait(CANCEL_WAIT_SECONDS):
+        for (_, name), refs in refs_by_queue.items():
+            text = "queue %s: still cancelling %d tasks of a rolled-back transaction, such as %s; they run if this process exits first"
+            log.warning(text, name, len(refs), refs[0])
 
 
 def _cancel_in_queue(queues: TaskQueues, name: str, left: dict[str, None]) -> None:

@@ -18,6 +18,8 @@ TransactionEnd = Literal["committed", "rolled back", "unknown"]
 
 #: The starts of the SQLSTATE codes with which Postgres rejects a commit: a serialization failure, a deadlock, and a trigger's exception.
 REJECTED_COMMIT_CODES = ("40001", "40P01", "P0")
+#: libpq's status of a transaction in which a query has failed.
+FAILED_TRANSACTION_STATUS = 3
 
 
 class TransactionWatch(Generic[T]):
@@ -46,17 +48,25 @@ class TransactionWatch(Generic[T]):
 
     def _commit(self) -> None:
         end: TransactionEnd = "unknown"
+        has_failed = bool(self._items) and self._has_transaction_failed()
         try:
             self._django_commit()
-            end = "committed"
+            end = "rolled back" if has_failed else "committed"
         except Exception as error:
-            if self._is_rejected_commit(error):
+            if has_failed or self._is_rejected_commit(error):
                 end = "rolled back"
             raise
         finally:
             # Inside an atomic block, Django refuses the call, and the transaction goes on.
             if not self._connection.in_atomic_block:
                 self._end(end)
+
+    def _has_transaction_failed(self) -> bool:
+        """After a failed query, Postgres responds to a commit with a rollback, and reports no error."""
+        driver = self._connection.connection
+        return (
+            self._connection.vendor == "postgresql" and driver is not None and driver.info.transaction_status == FAILED_TRANSACTION_STATUS
+        )
 
     def _is_rejected_commit(self, error: Exception) -> bool:
         """SQLite runs in this process, so it loses no response."""
