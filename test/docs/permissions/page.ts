@@ -14,8 +14,9 @@ export interface Row {
 export function readRows(): Row[] {
   const page = readFileSync(join(import.meta.dir, "../../../docs/reference/permissions.md"), "utf8");
   return page
-    .split("\n")
-    .filter((line) => line.startsWith("|") && !/^\| (action|---) \|/.test(line))
+    .split("\n\n")
+    .filter((block) => block.startsWith("| action |"))
+    .flatMap((table) => table.trimEnd().split("\n").slice(2))
     .map((line) => {
       const [, action = "", , operations = "", places = ""] = line.split("|").map((cell) => cell.trim());
       const needs = operations === "any" ? [] : itemsOf(operations).map((need) => need.split(" or ").map(parseOperation));

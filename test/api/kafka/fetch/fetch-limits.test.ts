@@ -23,6 +23,7 @@ function startListener(batch?: RecordBatchView) {
   const { connect, clock, stats } = fakeListener({ Fetch: (request, call) => fetchHandlers(context).Fetch?.(request, call) ?? null });
   const context = {
     clock,
+    metadata: { view: null },
     settings: { budgets: AMPLE_BUDGETS },
     fetchStats: stats.fetches,
     log: { error: () => {} },

@@ -33,6 +33,7 @@ export function serveFetches(
   const warnings: string[] = [];
   const context = {
     clock,
+    metadata,
     streams,
     engine,
     log: silentLog,
