@@ -81,7 +81,7 @@ class Delivery:
 
     def steps_with(self, step):
         """Returns what has the methods `step` and `step_async`, with this step's options."""
-        if "options" not in step or not STORES_FAILURES:
+        if "options" not in step:
             return self.job
         options = step["options"]
         limit = {"attempts_max": options["attemptsMax"]} if "attemptsMax" in options else {}
