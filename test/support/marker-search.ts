@@ -5,7 +5,7 @@
  */
 import { ATTRIBUTES_AT, COMPRESSION_MASK, LEADER_EPOCH_AT, LENGTH_AT, RECORDS_AT } from "../../src/engine/kafka-batch/batch-format.ts";
 import { COMPRESSIONS } from "../../src/engine/kafka-batch/compression.ts";
-import { endOfZstdFrame } from "../../src/lib/encoding/zstd-frame.ts";
+import { endOfZstdFrame, zstdInputOf } from "../../src/lib/encoding/zstd-frame.ts";
 import { decompressNow } from "../api/kafka/support/batches.ts";
 
 const NUMBER_DIGITS = 6;
@@ -36,7 +36,7 @@ export function findMarkers(bytes: Uint8Array): Set<string> {
 }
 
 function* zstdContentsOf(buffer: Buffer): Generator<Uint8Array> {
-  const input = { sizeBytes: buffer.length, read: (position: number, length: number) => buffer.subarray(position, position + length) };
+  const input = zstdInputOf(buffer);
   for (const start of positionsOf(ZSTD_MAGIC, buffer)) {
     const frame = buffer.subarray(start, endOfZstdFrame(input, start) ?? start);
     yield unlessMalformed(() => Bun.zstdDecompressSync(frame));
