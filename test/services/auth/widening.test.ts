@@ -7,6 +7,7 @@ import { decodeJwt } from "jose";
 import { basicScopeOf } from "../../../src/domain/auth/basic-scope.ts";
 import type { Scope, ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { decodeScope, encodeScope } from "../../../src/domain/auth/scope-format.ts";
+import { findLesserEntry } from "../../../src/domain/auth/stream-rights.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { Authenticator } from "../../../src/services/auth/authenticator.ts";
 import type { Grant } from "../../../src/services/auth/grant.ts";
@@ -109,6 +110,14 @@ function generate(random: SeededRandom, size: number, hasFlags: boolean): Rights
   };
 }
 
+/** Leaves out the scopes that are refused because an entry gives less than a wider one. */
+function generateValid(random: SeededRandom, size: number, hasFlags: boolean): Rights {
+  for (;;) {
+    const rights = generate(random, size, hasFlags);
+    if (findLesserEntry({ ...rights, groups: { stream: {}, tokens: {}, admin: {}, ...rights.groups } } as Scope) === null) return rights;
+  }
+}
+
 const clock = new ManualClock(1_800_000_000_000);
 const core = await startMemoryCore(clock);
 const authenticator = new Authenticator({ clock, metadata: core.metadata, secret: () => "cluster secret" });
@@ -148,13 +157,13 @@ test.each([
   const random = new SeededRandom(hasFlags ? 1 : 2);
   const counts = { made: 0, refused: 0 };
   for (let parentAt = 0; parentAt < PARENT_COUNT; parentAt++) {
-    const parentRights = generate(random, 6, true);
+    const parentRights = generateValid(random, 6, true);
     const parent = await authenticator.authenticate(await issue(null, parentRights), "pico");
     const parentFacts = factsOf(parentRights);
     expect(factsOfGrant(parent), JSON.stringify(parentRights)).toEqual(parentFacts);
 
     for (let childAt = 0; childAt < CHILDREN_PER_PARENT; childAt++) {
-      const rights = generate(random, 2, hasFlags);
+      const rights = generateValid(random, 2, hasFlags);
       const scene = JSON.stringify({ parentRights, rights });
       const wanted = factsOf({ ...rights, consumerGroups: rights.consumerGroups ?? parentRights.consumerGroups } as Rights);
       const token = await make(parent, rights).catch((error: unknown) =>
