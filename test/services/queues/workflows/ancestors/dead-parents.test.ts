@@ -252,6 +252,19 @@ describe("a rerun", () => {
     expect((await parents.call("GET", `/messages/${replacement}`)).children).toMatchObject({ succeeded: 2, open: 0 });
   });
 
+  test("passes the kept children on if the new job is stored outside a source that others read", async () => {
+    using scene = await start();
+    const { stage, parents, children, pass } = scene;
+    await stage.create({ source: "/parents", deadLetters: "/twin-dead" }, "twin");
+    const { replacement, kept } = await withTwoCalls(scene);
+    await pass(2 * UPKEEP_MS);
+    const started = await children.receive(10);
+    expect(started.map(({ ref }) => ref)).toEqual(kept);
+    for (const child of started) await children.finish(child, 7);
+    await pass(ROUNDS_MS);
+    expect((await parents.call("GET", `/messages/${replacement}`)).children).toMatchObject({ succeeded: 2, open: 0 });
+  });
+
   test("lets the kept children wait for a dead replacement, and end with it", async () => {
     using scene = await start();
     const { parents, children, pass } = scene;
