@@ -144,7 +144,10 @@ export class FailedCalls {
   }
 }
 
-/** The failed step alone is no proof, because a mistake in a call that has lost its race also fails the job. A child's error names it. */
+/**
+ * The failed step alone is no proof, because a mistake in a call that has lost its race also fails the job, even if a child of it has died.
+ * A worker reports nothing else but the error, which names the child. If it does not, the child is skipped, which is the safe side.
+ */
 function hasDiedOf(parent: Job | undefined, call: string, children: readonly FailedChild[]): boolean {
   return parent?.state === "dead" && parent.failedStep === call && children.some(({ ref }) => parent.error?.includes(`child ${ref} `));
 }
