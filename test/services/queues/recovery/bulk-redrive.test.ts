@@ -100,9 +100,11 @@ test.each([
   using _limit = spyOn(OffsetOverrides.prototype, "isFull").mockImplementation(function (streamId) {
     return (this.of(streamId)?.size ?? 0) >= 2;
   });
-  const advice = "discard or retry the oldest dead letter";
-  expect(await (await family.children.fetch("POST", "/redrive")).text()).toContain(advice);
-  expect(await (await family.children.fetch("POST", `/messages/${later[3]}/retry`)).text()).toContain(advice);
+  const ofRedrive = await family.children.errorOf("POST", "/redrive");
+  expect(ofRedrive).toContain(`discard the skipped letter ${parent.child}, `);
+  const ofRetry = await family.children.errorOf("POST", `/messages/${later[3]}/retry`);
+  expect(ofRetry).toContain("redrive all dead letters, and discard those that the redrive skips");
+  for (const error of [ofRedrive, ofRetry]) expect(error).not.toContain("or retry");
   await take(family.children, parent.child);
   expect(await family.children.call("POST", "/redrive")).toEqual({ redriven: 2 });
   expect(await family.children.fates(...later)).toEqual(["ready", "ready", "ready", "ready"]);
