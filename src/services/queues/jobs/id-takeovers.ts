@@ -9,9 +9,10 @@ import type { QueueContext } from "../core/context.ts";
 import { sentIdDigestOf } from "../core/endings/ending-job.ts";
 import type { UnreadJob } from "../core/intake/backlog-duplicates.ts";
 import type { Intake } from "../core/intake/intake.ts";
-import type { DeadLetterIndex } from "../dead-letters/lookup-index.ts";
+import type { DeadLetterReader } from "../dead-letters/reader.ts";
 import type { DeadJobId, Job } from "../definitions/queue-service.ts";
 import { isSqsMessage, jobIdOf } from "../definitions/record-headers.ts";
+import { DeadIdBackfill } from "./dead-id-backfill.ts";
 
 /** Returns null if the job has no id that another could take over. */
 export function deadJobIdOf({ record }: Pick<Job, "record">): DeadJobId | null {
@@ -21,19 +22,27 @@ export function deadJobIdOf({ record }: Pick<Job, "record">): DeadJobId | null {
 }
 
 export class IdTakeovers {
+  readonly #backfill: DeadIdBackfill;
   #isRemoving = false;
 
   constructor(
     private readonly context: QueueContext,
     private readonly intake: Intake,
-    private readonly letters: DeadLetterIndex,
-  ) {}
+    private readonly letters: DeadLetterReader,
+  ) {
+    this.#backfill = new DeadIdBackfill(context, letters);
+  }
+
+  start(): void {
+    if (this.#backfill.isNeeded) this.context.inBackground(this.#backfill.complete());
+  }
 
   /** Tells for each dead job whether its id has been taken over. Throws `unavailable` if the backlog is too long to tell. */
   async check(ids: readonly (DeadJobId | null)[]): Promise<boolean[]> {
     const { deadIds, config } = this.context.state;
     // Without deduplication no job takes an id, and those that share one are unrelated.
     if (config.settings.deduplicationMs === 0) return ids.map(() => false);
+    if (this.#backfill.isNeeded) await this.#backfill.complete();
     const undecided = ids.flatMap((id) => (id === null || deadIds.isTakenOver(id.digest, id.sentAtMs) ? [] : [id.digest]));
     const unread = Map.groupBy(await this.#findUnread(undecided), ({ digest }) => digest);
     // A job that the queue has ingested during the search is in the state now.
@@ -71,7 +80,8 @@ export class IdTakeovers {
     const { state, clock } = this.context;
     this.#isRemoving = true;
     try {
-      if (state.deadIds.size <= 2 * (await this.letters.remainingCountMax())) return;
+      await this.#backfill.complete();
+      if (state.deadIds.size <= 2 * (await this.letters.index.remainingCountMax())) return;
       const pause = (): Promise<void> => new Promise((resolve) => clock.soon(resolve));
       await state.deadIds.removeUnneeded(() => this.#findNeededIds(), pause);
     } finally {
@@ -81,7 +91,7 @@ export class IdTakeovers {
 
   async #findNeededIds(): Promise<(digest: string) => boolean> {
     const { entries, unfinishedIds } = this.context.state;
-    const hasLetter = await this.letters.remainingIds();
+    const hasLetter = await this.letters.index.remainingIds();
     // These jobs are about to get a dead letter.
     const ofDeadEntries = new Set(entries.dead.values().map((entry) => unfinishedIds.digestOf(entry)));
     return (digest) => hasLetter(digest) || ofDeadEntries.has(digest);

@@ -2,6 +2,8 @@
 import { expect, spyOn, test } from "bun:test";
 import { BacklogIndex } from "../../../../src/services/queues/core/intake/backlog-index.ts";
 import { Intake } from "../../../../src/services/queues/core/intake/intake.ts";
+import { DeadLetterReader } from "../../../../src/services/queues/dead-letters/reader.ts";
+import { DeadIds } from "../../../../src/services/queues/state/deduplication/dead-ids.ts";
 import { type Delivered, Stage, type TestQueue } from "../service/hosting/stage.ts";
 import { callAndSleep, fateOf, refsReceived } from "../workflows/ancestors/lineage.ts";
 
@@ -109,6 +111,34 @@ test("the ids of letters that are gone are forgotten, and the others stay", asyn
   await node.jump(UPKEEP_MS);
   expect(stage.loads.at(-1).deref().deadIds.size).toBe(1);
   expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 0, skipped: 1 });
+});
+
+test("the ids that release 0.11.0 has evicted are read from the letters, once", async () => {
+  using scene = await start();
+  const { stage, node, queue } = scene;
+  const restart = async () => {
+    node.crash();
+    await node.start();
+    await queue.call("GET", "");
+    await stage.pass(1000);
+  };
+  {
+    using _ = spyOn(DeadIds.prototype, "noteDeath").mockReturnValue();
+    for (const id of ["later", "running", "dead twice", "free"]) await dead(queue, id);
+    await node.jump(WINDOW_MS);
+    await queue.start({ id: "running" });
+    await dead(queue, "dead twice");
+  }
+  const { deadIds } = stage.loads.at(-1).deref();
+  for (let count = 0; count < 10_000; count++) deadIds.noteDeath(String(count).padEnd(16, "A"));
+  await dead(queue);
+  await restart();
+  await succeed(queue, "later");
+  await node.jump(WINDOW_MS);
+  using pages = spyOn(DeadLetterReader.prototype, "pages");
+  await restart();
+  expect(pages).not.toHaveBeenCalled();
+  expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 3, skipped: 3 });
 });
 
 /** Returns a parent that has died of its children, which have these ids. */
