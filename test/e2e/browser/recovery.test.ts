@@ -137,7 +137,7 @@ describeInBrowser("recovering a workflow", () => {
       await page.getByRole("dialog").getByText('The failure of the step "ship" is final').waitFor();
       expect([await keptSteps(), await repeatedSteps(page)]).toEqual([["step charge"], ["step ship", "step refund"]]);
       await button(page, "Rerun").click();
-      await page.getByText("or confirm that there is none").waitFor();
+      await page.getByText("confirm that no kept step is undone").waitFor();
       await page.keyboard.press("Escape");
 
       await button(page, "Edit").click();

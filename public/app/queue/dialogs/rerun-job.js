@@ -125,7 +125,7 @@ function makeConfirmation({ needsForce = false }) {
   if (!needsForce) return { nodes: [], read: () => ({}) };
   const checkbox = element("input", { type: "checkbox" });
   const read = () => {
-    if (!checkbox.checked) throw new Error("Run the job again from the earliest step that it has undone, or confirm that there is none.");
+    if (!checkbox.checked) throw new Error("Start at the earliest step that the job has undone, and confirm that no kept step is undone.");
     return { force: true };
   };
   return {

@@ -2,10 +2,11 @@
  * Recognizes a rerun that may forget a compensation. Pure.
  *
  * Say a job has charged, failed to ship, refunded, and died. A rerun from the shipment would keep the charge, forget the refund, and ship
- * for free. So a rerun needs `force` if it starts at a failure, keeps an earlier step or call, and forgets a later one. The records cannot
+ * for free. So a rerun needs `force` if it forgets a failure, keeps an earlier step or call, and forgets a later one. The records cannot
  * tell a refund from a step that only notifies.
  *
- * A rerun that also repeats a step from before the failure is not refused, because that is how a user runs the undone steps again.
+ * That includes a rerun from a step before the failure, such as a label that was printed after the charge, because nothing says which of the
+ * earlier steps the job has undone.
  */
 import { PicoError } from "../../../lib/errors.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -30,7 +31,6 @@ interface Failure {
 export function findForgottenCompensation(
   steps: DeadJobSteps,
   abandonedCalls: readonly string[],
-  from: string | null,
   { offsets }: KeptSteps,
 ): ForgottenCompensation | null {
   const keptOffsets = new Set(offsets);
@@ -43,8 +43,6 @@ export function findForgottenCompensation(
     // The failure of a step also fails the steps around it, which have done nothing since.
     const sameFailure = withOuterSteps(steps.outlines, name);
     const others = forgotten.filter((outline) => operationOf(outline) !== name);
-    const repeatsEarlierWork = others.some((outline) => outline.offset < offset && isCompletedWork(outline));
-    if (name !== from && repeatsEarlierWork) continue;
     // A compensation that has failed may have had its effect all the same.
     const mayCompensate = (outline: StepOutline): boolean =>
       isCompletedWork(outline) || (outline.type === "failed" && !sameFailure.has(outline.name));
@@ -58,7 +56,7 @@ export function refusalOf({ failed, kept, forgotten }: ForgottenCompensation): P
   const problem =
     `the job has gone on after ${quoteInput(failed)} failed, and may have undone earlier steps, as with a refund: ` +
     `the rerun would keep ${listNames(kept)}, and forget ${listNames(forgotten)}`;
-  const remedy = "rerun it from the earliest step that it has undone, or if there is none, confirm with force (or --force)";
+  const remedy = "rerun it from the earliest step that it has undone, and if it has undone no kept step, confirm with force (or --force)";
   return new PicoError("bad_request", `${problem}; ${remedy}`, { what: "from" });
 }
 

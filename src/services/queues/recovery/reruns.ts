@@ -187,7 +187,7 @@ export class Reruns {
     // A node of release 0.11.0 could cancel those children with the old job.
     if (kept.hasOpenCall) requireFeature(this.context.view, "openKeptCalls");
     const { final, abandonedCalls } = await findFailures(streams, stream, job);
-    return { ...kept, finalFailures: final, compensation: findForgottenCompensation(steps, abandonedCalls, from, kept) };
+    return { ...kept, finalFailures: final, compensation: findForgottenCompensation(steps, abandonedCalls, kept) };
   }
 
   async #commit(dead: DeadJob, { replacement, request, keptCount }: AppendedRerun, effects: Effects): Promise<void> {
