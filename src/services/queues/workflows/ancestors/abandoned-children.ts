@@ -45,7 +45,7 @@ interface Question {
 
 /** What a parent's steps say about its children that have given it no result. */
 interface ParentCalls {
-  readonly calls: readonly { readonly queue: string; readonly isOver: boolean }[];
+  readonly calls: readonly { readonly queue: string; readonly isOver: boolean; readonly hasParentGoneOn: boolean }[];
   readonly isOverByChild: ReadonlyMap<string, boolean>;
 }
 
@@ -119,6 +119,12 @@ export class AbandonedChildren {
     return verdicts;
   }
 
+  /** Whether this job, whose steps are in `stream`, may have gone on without a child that has given it no result. */
+  async hasAbandonedCall(stream: string, parent: Job): Promise<boolean> {
+    const { calls } = await this.deps.streams.withLock(stream, () => this.#readCalls(stream, parent));
+    return calls.some(({ hasParentGoneOn }) => hasParentGoneOn);
+  }
+
   #questionsAbout(job: SentJob, at: number): Question[] {
     const caller = callerOf(job.record);
     if (caller === null) return [];
@@ -167,7 +173,7 @@ export class AbandonedChildren {
       // A running parent that has got a call's failure may be acting on it now.
       const isOver = hasParentGoneOn || (parent.state === "leased" && hasEnded);
       for (const { ref } of children) isOverByChild.set(ref, isOver);
-      return { queue, isOver };
+      return { queue, isOver, hasParentGoneOn };
     });
     if (recordCount >= (this.#keptCalls?.recordCount ?? 0)) this.#keptCalls = { version, recordCount, calls, isOverByChild };
     return { calls, isOverByChild };

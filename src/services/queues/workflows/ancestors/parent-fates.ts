@@ -29,6 +29,7 @@ import { hasOpenKeptCall, parentStepsOf } from "../children/parent-steps.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
 import type { FateRequests } from "./fate-requests.ts";
 import type { KnownParents } from "./known-parents.ts";
+import type { RedrivenParents } from "./redriven-parents.ts";
 
 const CONCURRENT_LOOKUPS_MAX = 16;
 /**
@@ -41,6 +42,7 @@ interface ParentFatesDeps {
   readonly jobs: Jobs;
   readonly streams: StepStreams;
   readonly knownParents: KnownParents;
+  readonly redrivenParents: RedrivenParents;
   readonly fateRequests: FateRequests;
   readonly canceller: ChildCanceller;
 }
@@ -127,7 +129,7 @@ export class ParentFates {
   /** Looks up the job itself, without asking about its ancestors. */
   async #findOwnFate(origin: JobOrigin): Promise<OwnFate> {
     const { withheld, nowMs } = this.context;
-    const { jobs, knownParents } = this.deps;
+    const { jobs, knownParents, redrivenParents } = this.deps;
     // If the job has an entry and its parent is cached, its record need not be read.
     let parent = this.#knownParentOf(jobs.entryInSource(origin));
     const found = parent === undefined ? await this.#findJob(origin) : null;
@@ -148,8 +150,10 @@ export class ParentFates {
       knownParents.noteAsked(entry);
     }
     const isDead = found === null ? entry?.state === "dead" : found.job.state === "dead";
+    let fate = ALIVE;
     // A job that has just died has no time of death until its dead letter is stored.
-    const fate: Fate = isDead ? { state: "dead", atMs: found?.job.deadAtMs ?? nowMs() } : ALIVE;
+    if (isDead) fate = { state: "dead", atMs: found?.job.deadAtMs ?? nowMs() };
+    else if (found !== null) fate = await redrivenParents.fateOf(origin, found);
     return parent === null ? { fate } : { fate, lineage: { job: origin, parent } };
   }
 

@@ -134,12 +134,12 @@ export class ChildCanceller {
   #endsWithParent(parent: EndedParent, original: JobOrigin, found: Found): boolean {
     const { duplicateLinks } = this.context.state;
     if (parentOf(found.job.record) !== parent.ref || duplicateLinks.isNeededByOthers(original, parent.ref)) return false;
-    const redrivenAtMs = this.#redriveTimeOf(found);
+    const redrivenAtMs = this.redriveTimeOf(found);
     return redrivenAtMs === null || redrivenAtMs <= parent.endedAtMs;
   }
 
   /** Returns when the job was redriven, or null if it is dead or has never been redriven. */
-  #redriveTimeOf({ streamId, offset, job }: Found): number | null {
+  redriveTimeOf({ streamId, offset, job }: Found): number | null {
     const { state, ledger, queue, nowMs } = this.context;
     if (job.state === "dead") return null;
     // There are two kinds of redrive. The first appends a copy to the source, as a rerun does too. The copy's timestamp is the time of the

@@ -16,6 +16,11 @@ export function isAbandoned(queue, job) {
   );
 }
 
+/** Whether the job may have gone on without a child that has given it no result. */
+export function hasAbandonedCall(queue, job) {
+  return callsWithoutAllResults(queue.steps.recordsOf(job), false).some(({ isOver }) => isOver);
+}
+
 function wants(parentQueue, parent, queue, child) {
   // A duplicate has never run, so only a forged header names it as a parent.
   const job = parentQueue.isDeleted || parent.end === "duplicate" ? null : parentQueue.steps.ownerOf(parent);

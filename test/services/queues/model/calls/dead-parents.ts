@@ -1,5 +1,8 @@
 /** What the docs say about the children that wait because their parent or an earlier ancestor is dead. */
+import { hasAbandonedCall } from "./abandoned.ts";
 import { hasBeenRedriven } from "./rules.ts";
+
+const REPLAY_MS_MAX = 300_000;
 
 /** Whether the job may not start now. A shared child may, and so may one that has been redriven since the death. */
 export function waitsForDeadParent(queue, job) {
@@ -26,7 +29,20 @@ function deathOf(world, ref) {
     const job = first === undefined ? null : queue.steps.ownerOf(first);
     if (job === null) continue;
     const inheritedMs = deathAwaitedBy(queue, job);
-    return job.state === "dead" ? Math.max(job.deadAtMs, inheritedMs ?? 0) : inheritedMs;
+    if (job.state === "dead") return Math.max(job.deadAtMs, inheritedMs ?? 0);
+    const countsAsDead = hasBeenRedriven(queue, first) && hasAbandonedCall(queue, first) && !mayAwaitChildren(queue, job);
+    return countsAsDead ? Math.max(job.deadAtMs ?? job.origin.timestamp, inheritedMs ?? 0) : inheritedMs;
   }
   return null;
+}
+
+/** Whether the job has slept since its redrive, or has been running for long. */
+function mayAwaitChildren(queue, job) {
+  const deliveries = job.deliveries.filter(({ record }) => record === job.record);
+  if (deliveries.length === 0) return false;
+  const firstAtMs = deliveries[0].deliveredAtMs;
+  const latest = deliveries.at(-1);
+  const sleepsUntilMs = latest.isSnoozed ? job.dueAtMs : latest.sleptUntilMs;
+  if (queue.isSnoozed(job) || sleepsUntilMs > firstAtMs) return true;
+  return job.state === "leased" && queue.world.nowMs - firstAtMs >= REPLAY_MS_MAX;
 }

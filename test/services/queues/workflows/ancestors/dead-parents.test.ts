@@ -205,6 +205,62 @@ test("dead parents take turns in being asked about, and a redrive of all frees t
   expect(await refsReceived(children, 450)).toHaveLength(450);
 });
 
+describe("the child of a call that has lost a race", () => {
+  /** The parent has refunded after its deadline, and has died. */
+  async function withRefund({ parents, children }) {
+    const parent = await parents.start();
+    const refs = await call(parents, parent, children);
+    await store(parents, parent, { type: "sleep", name: "deadline", ms: 0 });
+    await store(parents, parent, { type: "elapsed", name: "deadline" });
+    await store(parents, parent, { type: "step", name: "refund", value: 1 });
+    await kill(parents, parent);
+    expect(await refsReceived(children)).toEqual([]);
+    return { ref: parent.ref, refs };
+  }
+
+  test.each([
+    ["retried", {}, (parents, ref) => retry(parents, ref)],
+    ["redriven with all letters", {}, (parents) => parents.call("POST", "/redrive")],
+    ["moved by a redrive", { deadLetters: "/failed" }, (parents) => parents.call("POST", "/redrive")],
+    ["rerun with its steps", {}, (parents, ref) => parents.call("POST", `/messages/${ref}/rerun`, { keepSteps: true })],
+  ])("never starts if its parent is %s, and then succeeds", async (_, ofParents, redrive) => {
+    using scene = await start({ ofParents });
+    const { stage, parents, children, pass } = scene;
+    if ("deadLetters" in ofParents) await stage.create({ trim: true }, "failed");
+    const { ref, refs } = await withRefund(scene);
+    await redrive(parents, ref);
+    await pass(ROUNDS_MS);
+    expect(await refsReceived(children)).toEqual([]);
+    stage.node.crash();
+    await stage.node.start();
+    const [parent] = await parents.receive();
+    await pass(ROUNDS_MS);
+    expect(await refsReceived(children)).toEqual([]);
+    await parents.settle({ ack: [parent.receipt] });
+    await pass(ROUNDS_MS);
+    expect(await refsReceived(children)).toEqual([]);
+    await pass(UPKEEP_MS);
+    expect(await fateOf(children, refs[0])).toBe("cancelled");
+  });
+
+  test.each([
+    ["goes to sleep", ({ parents }, parent) => parents.snooze(parent)],
+    ["has run for five minutes", ({ stage }) => stage.node.jump(300_000)],
+  ])("starts once its redriven parent %s, since that may be waiting for it after all", async (_, wait) => {
+    using scene = await start({ ofParents: { leaseMs: HOUR_MS } });
+    const { parents, children, pass } = scene;
+    const { ref, refs } = await withRefund(scene);
+    await retry(parents, ref);
+    await scene.stage.node.jump(HOUR_MS);
+    const [parent] = await parents.receive();
+    await pass(ROUNDS_MS);
+    expect(await refsReceived(children)).toEqual([]);
+    await wait(scene, parent);
+    await pass(ROUNDS_MS);
+    expect(await refsReceived(children)).toEqual(refs);
+  });
+});
+
 describe("a rerun", () => {
   /** The parent has made the calls "kept" and "dropped", with the step "from" between them. */
   async function withTwoCalls(scene) {
