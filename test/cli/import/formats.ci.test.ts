@@ -121,6 +121,26 @@ describe("CSV", () => {
     expect(records).toEqual(bodies.map((body) => `null ${body}`));
   });
 
+  test.each([1, 5, 20, 30])("a commented header below %d comments names the columns", async (count) => {
+    for (const header of ["# name,city\n", "# name, city\n\n"]) {
+      const { records } = await importFile("a.csv", `${commentsOf(count, () => "# note")}${header}Ada,London\nBob,Paris\n`);
+      expect(records).toEqual(['null {"# name":"Ada","city":"London"}', 'null {"# name":"Bob","city":"Paris"}']);
+    }
+  });
+
+  test.each([5, 30])("a sentence at the end of %d comments is no header", async (count) => {
+    const { records } = await importFile("a.csv", `${commentsOf(count, () => "# note")}# saved by hand, twice\nname,city\nAda,Oslo\n`);
+    expect(records).toEqual(['null {"name":"Ada","city":"Oslo"}']);
+  });
+
+  test.each(["# name,city\n# ----\nAda,London\nBob,Paris\n", "# name\nAda\nBob\nEve\n"])(
+    "the doubtful header of %j is refused below any number of comments",
+    async (table) => {
+      for (const count of [5, 30])
+        expect(await importFile("a.csv", commentsOf(count, () => "# note") + table)).toEqual(rejected("--header-line"));
+    },
+  );
+
   test("thirty rows that start with # are no comments", async () => {
     expect((await importFile("a.csv", `#id,name\n${commentsOf(30, (n) => `#${n},Ada`)}30,Bob\n`)).records).toHaveLength(31);
   });

@@ -4,18 +4,16 @@
  */
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import type { TextLine } from "../input/text-lines.ts";
-import type { CsvLayout } from "./csv-layout.ts";
-import { isComment } from "./single-column.ts";
+import { findCommentedHeader } from "./commented-header.ts";
+import { type CsvLayout, TITLE_LINES_MAX } from "./csv-layout.ts";
+import type { CsvRow } from "./csv-rows.ts";
+import { isComment, isLikeName } from "./single-column.ts";
 
 const HASH = 0x23;
 /** Unlike `#id` or `#17`, this does not start a column's name or a value. */
 const PROSE_START = /^#(?:[\s#]|$)/;
-
-export interface CommentBlock {
-  readonly lineCount: number;
-  /** Whether all its lines have as many cells as the table's rows. */
-  readonly fitsTable: boolean;
-}
+/** Above a single column, detection needs this many comments to tell whether one of them may be the header. */
+const COMMENTS_LEFT_COUNT = 2;
 
 /** Counts the first lines that start with `#` or are empty. Returns 0 if the file has no others. */
 export function countHashLines(lines: Iterable<TextLine>): number {
@@ -27,17 +25,34 @@ export function countHashLines(lines: Iterable<TextLine>): number {
   return 0;
 }
 
-/** `lines` are those that `countHashLines` has counted, and `table` is what follows them. The block ends at a line that may belong to that. */
-export function findCommentBlock(lines: Iterable<TextLine>, { delimiter, width }: CsvLayout): CommentBlock {
+/**
+ * Returns the number of lines to skip. `lines` are those that `countHashLines` has counted, and the layout is that of what follows them.
+ * The block ends at a line that may belong to the table.
+ */
+export function countSkippedLines(lines: Iterable<TextLine>, { delimiter, width }: CsvLayout): number {
   let lineCount = 0;
-  let fitsTable = true;
+  const comments: CsvRow[] = [];
   for (const { bytes } of lines) {
     const text = utf8Decoder.decode(bytes);
-    const hasWidth = text.split(delimiter).length === width;
-    const mayBeRow = width > 1 ? hasWidth : !isComment({ line: lineCount + 1, cells: [text] });
-    if (text !== "" && mayBeRow && (!PROSE_START.test(text) || (width > 1 && text.startsWith(`#${delimiter}`)))) break;
-    fitsTable &&= hasWidth || text === "";
+    const row = { line: lineCount + 1, cells: text.split(delimiter) };
+    const mayBeRow = width > 1 ? row.cells.length === width : !isComment({ ...row, cells: [text] });
+    if (text !== "" && mayBeRow && (!PROSE_START.test(text) || (width > 1 && text.startsWith(`#${delimiter}`)))) {
+      // The header is this line, and so none of the comments.
+      if (width > 1) return lineCount > TITLE_LINES_MAX ? lineCount : 0;
+      break;
+    }
+    if (text !== "") comments.push(row);
+    if (comments.length > TITLE_LINES_MAX) comments.shift();
     lineCount += 1;
   }
-  return { lineCount, fitsTable };
+  if (lineCount <= TITLE_LINES_MAX) return 0;
+  const firstLeft = width > 1 ? findCommentedHeader(comments, width) : findFirstLeft(comments);
+  return firstLeft === undefined ? lineCount : firstLeft.line - 1;
+}
+
+/** Returns the first comment that stays above a single column. None does, unless the last one may name the column. */
+function findFirstLeft(comments: readonly CsvRow[]): CsvRow | undefined {
+  const last = comments.at(-1);
+  const mayBeHeader = last !== undefined && isLikeName({ ...last, cells: [last.cells.join(",").replace(/^#+/, "")] });
+  return mayBeHeader ? comments.at(-COMMENTS_LEFT_COUNT) : undefined;
 }
