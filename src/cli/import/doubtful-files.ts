@@ -1,8 +1,14 @@
-/** Stops an import if the stream does not recognise a file, but may have its records nevertheless. Pure. */
+/**
+ * Stops an import if the stream does not recognise a file, but may have its records nevertheless. A scheduled import of new files must not
+ * stop, so a doubt needs evidence: the file's times, its first record, or its number of records. Pure.
+ */
+import type { ImportProducer } from "../../domain/import-producer.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import type { FileParts, FileRange } from "./file-parts.ts";
+import type { FileParts, FileRange, ImportedFile } from "./file-parts.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
+import type { ReaderChange } from "./input/reader-version.ts";
 import type { CheckedFile } from "./part.ts";
+import type { Source } from "./sources.ts";
 
 const NAMED_FILES_MAX = 10;
 
@@ -10,15 +16,17 @@ const NAMED_FILES_MAX = 10;
 export interface Matches {
   readonly known: FileParts;
   readonly ranges: ReadonlyMap<CheckedFile, FileRange>;
-  /** Whether the stream has had a joint import whose files were not found. */
-  readonly hasUnknownJointImport: boolean;
+  /** The joint imports whose files were not found. */
+  readonly unknownJointImports: readonly ImportProducer[];
+  /** A label asks for a separate import. Only the hash of a first record shows that an earlier one had the same label. */
+  readonly hasLabel: boolean;
 }
 
 /** `files` are those that no joint import covers. Throws `InvalidFile`. */
 export function rejectDoubtfulFiles(files: readonly CheckedFile[], matches: Matches): void {
-  const oldestUnmatched = matches.known.oldestUnmatched();
+  const imported = matches.known.importedFiles();
   const doubts = files.flatMap((file) => {
-    const reason = findDoubt(file, matches, oldestUnmatched);
+    const reason = findDoubt(file, matches, imported);
     return reason === null ? [] : [{ name: file.source.name, reason }];
   });
   const [first, ...others] = doubts;
@@ -33,17 +41,48 @@ export function rejectDoubtfulFiles(files: readonly CheckedFile[], matches: Matc
 }
 
 /** Returns why the stream may have records of the file that would be appended, or null. */
-function findDoubt(file: CheckedFile, { known, ranges, hasUnknownJointImport }: Matches, oldestUnmatched: number): string | null {
+function findDoubt(file: CheckedFile, matches: Matches, imported: readonly ImportedFile[]): string | null {
+  const { known, ranges, unknownJointImports, hasLabel } = matches;
   const range = ranges.get(file);
   if (range?.end === file.count) return null;
-  if (range === undefined && hasUnknownJointImport) {
+  if (range === undefined && !hasLabel && unknownJointImports.some(({ lastUsedMs }) => existedAt(file.source, lastUsedMs))) {
     return "the stream knows one of its imports only as a whole set of files, and that set is missing or has changed";
   }
-  for (const [{ since, subject }, index] of file.changes) {
-    // If its first record has changed, the file may be any that the stream has.
-    const ifUnknown = index === 0 ? oldestUnmatched : known.oldestUnmatched(file.head);
-    const version = range === undefined ? ifUnknown : known.oldestAfter(range);
-    if (version < since) return `an earlier release has imported into this stream, and may have read ${subject} differently`;
+  for (const [change, index] of file.changes) {
+    const isDoubtful =
+      range === undefined ? mayBeImported(file, change, index, imported, hasLabel) : known.oldestAfter(range) < change.since;
+    if (isDoubtful) return `an earlier release has imported into this stream, and may have read ${change.subject} differently`;
   }
   return null;
+}
+
+/** Whether the file may be one that was imported before `change`, which affects its records from `index` on. */
+function mayBeImported(
+  file: CheckedFile,
+  change: ReaderChange,
+  index: number,
+  imported: readonly ImportedFile[],
+  hasLabel: boolean,
+): boolean {
+  const hasSameHead = ({ head }: ImportedFile): boolean => file.head.startsWith(head);
+  const hasSameCount = ({ count }: ImportedFile): boolean => count === file.count;
+  // A copy has new times, so only a resemblance gives it away. That means nothing once another file has been imported despite it.
+  const later = imported.filter(({ version }) => version >= change.since);
+  const isHeadCommon = later.some(hasSameHead);
+  const isCountCommon = later.some(hasSameCount);
+  return imported.some((earlier) => {
+    // An import that ended before the first changed record would have been recognised.
+    if (earlier.isMatched || earlier.version >= change.since || earlier.count <= index) return false;
+    if (hasSameHead(earlier)) return !isHeadCommon || existedAt(file.source, earlier.lastUsedMs);
+    if (index > 0 || hasLabel) return false;
+    if (!existedAt(file.source, earlier.lastUsedMs)) return hasSameCount(earlier) && !isCountCommon;
+    const mayHaveGrown = file.source.modifiedMs > earlier.lastUsedMs && file.count > earlier.count;
+    return hasSameCount(earlier) || mayHaveGrown || !change.keepsCount;
+  });
+}
+
+/** A file that has been copied with its times is older than its creation. */
+function existedAt({ createdMs, modifiedMs }: Source, timeMs: number): boolean {
+  const isCreationKnown = createdMs > 0;
+  return Math.floor(isCreationKnown ? Math.min(createdMs, modifiedMs) : modifiedMs) <= timeMs;
 }

@@ -31,14 +31,30 @@ export interface FileRange {
   readonly hash: string;
 }
 
+/** What a stream has of one file. */
+export interface ImportedFile {
+  /** The start of its first record's hash. */
+  readonly head: string;
+  readonly count: number;
+  /** The `READER_VERSION` of its first import. */
+  readonly version: number;
+  readonly lastUsedMs: number;
+  /** Whether `match` has found it among the files of this run. */
+  readonly isMatched: boolean;
+}
+
+interface StoredRange extends FileRange {
+  readonly lastUsedMs: number;
+}
+
 export class FileParts {
-  readonly #rangesByHead: ReadonlyMap<string, readonly FileRange[]>;
+  readonly #rangesByHead: ReadonlyMap<string, readonly StoredRange[]>;
   readonly #rangesByHash: ReadonlyMap<string, readonly FileRange[]>;
   /** By head, the copies that a file of this run stands for. */
   readonly #claimed = new Map<string, Set<number>>();
 
   constructor(producers: readonly ImportProducer[]) {
-    const ranges = producers.flatMap(({ id }) => parseId(id) ?? []);
+    const ranges = producers.flatMap((producer) => parseRange(producer) ?? []);
     this.#rangesByHead = Map.groupBy(ranges, ({ head }) => head);
     this.#rangesByHash = Map.groupBy(ranges, ({ hash }) => hash);
   }
@@ -78,10 +94,16 @@ export class FileParts {
     return this.#rangesOf(head).some(({ copy }) => !claimed.has(copy));
   }
 
-  /** Returns the oldest reader version among the imported files that `match` did not find. A `head` limits that to those with this first record. */
-  oldestUnmatched(head?: string): number {
-    const ranges = head === undefined ? [...this.#rangesByHead.values()].flat() : this.#rangesOf(head);
-    return oldestVersionOf(ranges.filter((range) => this.#claimed.get(range.head)?.has(range.copy) !== true));
+  importedFiles(): ImportedFile[] {
+    return [...this.#rangesByHead].flatMap(([head, ranges]) =>
+      [...Map.groupBy(ranges, ({ copy }) => copy)].map(([copy, ofFile]) => ({
+        head,
+        count: Math.max(...ofFile.map(({ end }) => end)),
+        version: oldestVersionOf(ofFile),
+        lastUsedMs: Math.max(...ofFile.map(({ lastUsedMs }) => lastUsedMs)),
+        isMatched: this.#claimed.get(head)?.has(copy) === true,
+      })),
+    );
   }
 
   /** Returns the oldest reader version that may have imported more of the range's file. */
@@ -123,8 +145,8 @@ function oldestVersionOf(ranges: readonly FileRange[]): number {
   return ranges.reduce((oldest, { copy }) => Math.min(oldest, Math.floor(copy / COPIES_PER_VERSION)), Number.POSITIVE_INFINITY);
 }
 
-function parseId(id: string): FileRange | null {
+function parseRange({ id, lastUsedMs }: ImportProducer): StoredRange | null {
   const [, head, copy = "", start = "", end = "", hash = ""] = ID.exec(id) ?? [];
   if (head === undefined) return null;
-  return { head, copy: Number.parseInt(copy, 36), start: Number.parseInt(start, 36), end: Number.parseInt(end, 36), hash };
+  return { head, copy: Number.parseInt(copy, 36), start: Number.parseInt(start, 36), end: Number.parseInt(end, 36), hash, lastUsedMs };
 }

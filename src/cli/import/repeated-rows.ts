@@ -45,6 +45,8 @@ export function* withoutRepeats(rows: Iterable<SortedRow>, files: readonly RowsO
   const filesByRun = new Map(files.flatMap((each) => each.runs.map((run) => [run, each])));
   let position: PositionRecords | null = null;
   let followsRepeat = false;
+  // A row is held back, because the last one must show a repeat that no row follows.
+  let held: SortedRow | null = null;
   for (const row of rows) {
     const owner = filesByRun.get(row.run);
     assert(owner !== undefined, "every run belongs to a file");
@@ -56,9 +58,15 @@ export function* withoutRepeats(rows: Iterable<SortedRow>, files: readonly RowsO
       continue;
     }
     if (isElsewhere === true) continue;
-    yield followsRepeat ? { ...row, change: READER_CHANGES.repeatedRow } : row;
+    if (held !== null) yield held;
+    held = followsRepeat ? markedAsChanged(row) : row;
     followsRepeat = false;
   }
+  if (held !== null) yield followsRepeat ? markedAsChanged(held) : held;
+}
+
+function markedAsChanged(row: SortedRow): SortedRow {
+  return { ...row, change: READER_CHANGES.repeatedRow };
 }
 
 /** The records that have one position and time. */

@@ -2,11 +2,14 @@
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { Batcher } from "../../../src/cli/import/batches.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
+import { exportedRow, linesOf } from "./exported-rows.ts";
 
 setDefaultTimeout(120_000);
 const { client, pico, recordsOf, succeed, url, write } = useFileCommands();
 
 const bodiesOf = async (name: string) => (await recordsOf(name)).map(({ body }) => textOf(body));
+/** The kernel takes a file's times from a clock that only advances with its ticks. */
+const FILE_CLOCK_LAG_MS = 30;
 const STOP = { exitCode: 1, errors: expect.stringMatching(/cannot tell whether.*--accept-duplicates.*nothing was appended\n$/) };
 
 /** Stores the records of one file from `start` on, with the producer id that 0.11.0 gave them. */
@@ -25,6 +28,12 @@ async function importAsReleased(name: string, bodies: readonly string[], start =
     .append(records, { producer: { id, epoch: 1, seq: 0 } });
 }
 
+/** Writes a file that is newer than the earlier imports. */
+async function writeLater(file: string, content: string): Promise<void> {
+  await Bun.sleep(FILE_CLOCK_LAG_MS);
+  write(file, content);
+}
+
 /** A file's name and content, and the bodies that an earlier release made of it. */
 const CHANGED_FILES: [string, string, string[]][] = [
   ["first-row.csv", 'id,note\r\n1,"a\r\nb"\r\n', [String.raw`{"id":"1","note":"a\nb"}`]],
@@ -33,11 +42,6 @@ const CHANGED_FILES: [string, string, string[]][] = [
   ["first-row.jsonl", '{"a":NaN}\n', ['{"a":NaN}']],
   ["later-row.json", '[{"a":1},{"a":-Infinity}]', ['{"a":1}', '{"a":-Infinity}']],
   ["commas.tsv", "last, first\nLane, Ada\n", ['{"last":"Lane","first":"Ada"}']],
-  [
-    "converted.csv",
-    "segment,seq,timestamp,key,value\n0,0,2030-01-31 09:00:00,k,1\n",
-    ['{"segment":"0","seq":"0","timestamp":"2030-01-31 09:00:00","key":"k","value":"1"}'],
-  ],
 ];
 
 test.each(CHANGED_FILES)("%s stops the import, until duplicates are accepted once", async (file, content, bodies) => {
@@ -62,7 +66,7 @@ test.each(CHANGED_FILES)("%s is appended if each earlier import is of this relea
 test("a file that had gained a changed row stops the import, and only that row can be appended again", async () => {
   await importAsReleased("/grown", ['{"a":1}']);
   await importAsReleased("/grown", ['{"a":1}', '{"a":NaN}'], 1);
-  write("grown.jsonl", '{"a":1}\n{"a":NaN}\n');
+  await writeLater("grown.jsonl", '{"a":1}\n{"a":NaN}\n');
   expect(await pico("import /grown grown.jsonl")).toMatchObject(STOP);
   expect((await succeed("import /grown grown.jsonl --accept-duplicates")).errors).toEndWith("appended=1\n");
 });
@@ -73,6 +77,79 @@ test("changed rows are appended if they follow what an earlier release has impor
   write("growing/1.jsonl", '{"a":1}\n{"a":NaN}\n');
   write("growing/2.jsonl", '{"a":2}\n{"a":NaN}\n');
   expect((await succeed("import /growing growing")).errors).toEndWith("records=4 appended=3\n");
+});
+
+test("a file whose comments an earlier release took for the rows of one column stops the import", async () => {
+  const lines = [...Array.from({ length: 24 }, () => "# note"), "a;b", "1;2"];
+  write("comments.csv", `#\n${lines.join("\n")}\n`);
+  await importAsReleased(
+    "/comments",
+    lines.map((line) => JSON.stringify({ "#": line })),
+  );
+  expect(await pico("import /comments comments.csv")).toMatchObject(STOP);
+});
+
+test.each([[[1, 0, 1]], [[0, 1, 0]]])("an export with the positions %j, whose repeat has been stored, stops the import", async (seqs) => {
+  const name = `repeat-${seqs.join("")}`;
+  write(`${name}.jsonl`, linesOf(seqs.map((seq) => exportedRow(0, seq, seq, null, String(seq)))));
+  await importAsReleased(`/${name}`, seqs.toSorted().map(String));
+  expect(await pico(`import /${name} ${name}.jsonl`)).toMatchObject(STOP);
+});
+
+test("an export that was saved as CSV never stops the import, because 0.11.0 read it in the same way", async () => {
+  const csvOf = (value: string) => `segment,seq,timestamp,key,value\n0,0,2030-01-31 09:00:00,,${value}\n`;
+  write("mon.csv", csvOf("mon"));
+  write("tue.csv", csvOf("tue"));
+  await importAsReleased("/saved", ["mon"]);
+  await succeed("import /saved tue.csv");
+  await succeed("import /saved mon.csv");
+  expect(await bodiesOf("/saved")).toEqual(["mon", "tue"]);
+});
+
+const notFiniteLines = (day: string, count: number) => Array.from({ length: count }, (_, n) => `{"${day}${n}":NaN}`);
+const fileOf = (lines: readonly string[]) => `${lines.join("\n")}\n`;
+
+test("a file with another number of records is appended, unless it may have grown since the earlier import", async () => {
+  write("longer.jsonl", fileOf(notFiniteLines("sun", 3)));
+  write("growing.jsonl", fileOf(notFiniteLines("mon", 2)));
+  await importAsReleased("/counts", notFiniteLines("mon", 2));
+  await writeLater("growing.jsonl", fileOf(notFiniteLines("mon", 4)));
+  await writeLater("shorter.jsonl", fileOf(notFiniteLines("tue", 1)));
+  await writeLater("newer.jsonl", fileOf(notFiniteLines("wed", 5)));
+  expect((await succeed("import /counts longer.jsonl shorter.jsonl newer.jsonl")).errors).toEndWith("appended=9\n");
+  expect(await pico("import /counts growing.jsonl")).toMatchObject(STOP);
+});
+
+test.each([
+  ["the same number of records", "count", (day: string) => notFiniteLines(day, 2)],
+  ["the same first record", "head", (day: string) => ['{"unit":"m"}', ...notFiniteLines(day, day.length)]],
+])("of the new files with %s, only the first stops the import, because it may be a copy", async (_, name, linesOfDay) => {
+  await importAsReleased(`/${name}`, linesOfDay("monday"));
+  await writeLater(`${name}-1.jsonl`, fileOf(linesOfDay("tuesday")));
+  expect(await pico(`import /${name} ${name}-1.jsonl`)).toMatchObject(STOP);
+  await succeed(`import /${name} ${name}-1.jsonl --accept-duplicates`);
+  await writeLater(`${name}-2.jsonl`, fileOf(linesOfDay("wednesday")));
+  await succeed(`import /${name} ${name}-2.jsonl`);
+});
+
+test("a label appends a file again", async () => {
+  write("labeled.jsonl", '{"a":NaN}\n');
+  await importAsReleased("/labeled", ['{"a":NaN}']);
+  expect((await succeed("import /labeled labeled.jsonl --label again")).errors).toEndWith("appended=1\n");
+});
+
+test("a joint import whose files are gone stops only a file that existed at its time, and has no label", async () => {
+  write("before.jsonl", '{"id":"before"}\n');
+  await client().stream("/joint").create();
+  const producer = { id: `pico-import-${"0".repeat(32)}`, epoch: 1, seq: 0 };
+  await client()
+    .topic("/joint")
+    .partition(0)
+    .append([{ body: "{}" }], { producer });
+  await writeLater("after.jsonl", '{"id":"after"}\n');
+  await succeed("import /joint after.jsonl");
+  expect(await pico("import /joint before.jsonl")).toMatchObject(STOP);
+  await succeed("import /joint before.jsonl --label again");
 });
 
 test("the id of an import has the version of the readers, in a form that 0.11.0 reads", async () => {

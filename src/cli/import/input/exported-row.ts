@@ -8,7 +8,6 @@ import { isObject } from "../../../lib/encoding/json-value.ts";
 import { decodeBase64, toExportedTimeMs } from "./converted-cells.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import { type FileRow, type ImportFormat, ORIGIN_COLUMNS, type ReadContext, type RecordOrigin, type RowPosition } from "./reader.ts";
-import { READER_CHANGES } from "./reader-version.ts";
 
 /** What a query must select at least. Some programs cannot write lists or binary data as CSV. */
 const ESSENTIAL_COLUMNS = [...ORIGIN_COLUMNS, "key", "value"] as const;
@@ -120,7 +119,6 @@ export class ExportedRows {
       unit: position.unit,
       number: position.number,
       origin,
-      change: isSqlText || this.#lacksColumns === true ? READER_CHANGES.convertedExport : undefined,
       key: binary("key_binary", parsed(cellOf("key_binary"))) ?? typedBytes(cellOf("key")),
       headers: headers.map(header),
       body: binary("value_binary", parsed(cellOf("value_binary"))) ?? blobValue() ?? typedBytes(value),

@@ -11,13 +11,14 @@ export interface ReaderChange {
   readonly since: number;
   /** What earlier versions read differently, for messages. */
   readonly subject: string;
+  /** Whether earlier versions made as many records of the file. */
+  readonly keepsCount: boolean;
 }
 
 export const READER_CHANGES = {
-  convertedExport: { since: 1, subject: "an export that another program has converted" },
-  lineBreak: { since: 1, subject: "the line breaks within its cells" },
-  notFinite: { since: 1, subject: "its bare NaN or Infinity" },
-  tsvDelimiter: { since: 1, subject: "a .tsv file without tabs" },
-  commentBlock: { since: 1, subject: "the comments at its top" },
-  repeatedRow: { since: 1, subject: "rows that repeat a record" },
+  lineBreak: { since: 1, subject: "the line breaks within its cells", keepsCount: true },
+  notFinite: { since: 1, subject: "its bare NaN or Infinity", keepsCount: true },
+  tsvDelimiter: { since: 1, subject: "a .tsv file without tabs", keepsCount: false },
+  commentBlock: { since: 1, subject: "the comments at its top", keepsCount: false },
+  repeatedRow: { since: 1, subject: "rows that repeat a record", keepsCount: false },
 } as const satisfies Record<string, ReaderChange>;
