@@ -24,13 +24,6 @@ export const ContentTypeField = Type.Optional(
   }),
 );
 
-/** The parameter `match` of a list. */
-export const PREFIX_MATCH = {
-  description: "`segments` makes `prefix` cover whole segments, as in a token: `/a` then covers `/a` and `/a/b`, but not `/ab`.",
-  pattern: "^(segments)?$",
-  expected: "segments, or absent",
-} as const;
-
 export const ProducerIdField = Type.Optional(
   Type.String({
     minLength: 1,

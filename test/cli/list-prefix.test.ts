@@ -1,6 +1,7 @@
 /** A prefix covers whole segments in every list, of the command line and of the client. Only the protocol's own is plain text. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { runProgram } from "../../src/cli/program.ts";
+import { isListed } from "../../src/client/core/arguments/list-prefix.ts";
 import { PicoClient } from "../../src/client/index.ts";
 import { AUTH, ROOT } from "../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../support/memory-node.ts";
@@ -71,8 +72,25 @@ test("the client's prefix covers whole segments across pages, and startsWith is 
   await expect(client.listPage({ prefix: "/a", startsWith: "/a" })).rejects.toThrow("prefix cannot be combined with startsWith");
 });
 
-test.each(["/", "/_groups", "/_sys/queues"])("the prefix of GET %s is plain text, and an unknown match is rejected", async (path) => {
-  const get = (query: string) => fetch(`${node.pico}${path}?${query}`, { headers: { authorization: `Bearer ${ROOT}` } });
-  expect(await (await get("prefix=/acme")).text()).toContain('"/acme2"');
-  expect((await get("prefix=/acme&match=segment")).status).toBe(400);
+test.each(["/", "/_groups", "/_sys/queues"])("the prefix of GET %s is plain text", async (path) => {
+  const response = await fetch(`${node.pico}${path}?prefix=/acme`, { headers: { authorization: `Bearer ${ROOT}` } });
+  expect(await response.text()).toContain('"/acme2"');
+});
+
+test.each(["ls --outputs", "queue ls", "group ls"])("pico %s prints no other tenant's name that a node returns", async (command) => {
+  const streams = await fetch(`${node.pico}/?prefix=/acme`, { headers: { authorization: `Bearer ${ROOT}` } });
+  const page = command.startsWith("ls") ? await streams.json() : { items: NAMES };
+  await using server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => Response.json(page) });
+  expect(await namesOf(`${command} /acme --endpoint http://127.0.0.1:${server.port}`)).toEqual(UNDER_ACME);
+});
+
+test.each<[string, string, boolean]>([
+  ["/a/a", "/a/a2", false],
+  ["/a/a", "/a/a/b", true],
+  ["/tenant/a/b", "a/b/c", true],
+  ["/tenant/a/b", "a/b2", false],
+  ["/tenant", "orders", true],
+  ["mail", "mail2", false],
+])("under the prefix %s, the listed name %s is selected: %p", (prefix, name, isSelected) => {
+  expect(isListed({ prefix }, name)).toBe(isSelected);
 });

@@ -66,6 +66,7 @@ def test_the_prefix_of_list_queues_covers_whole_segments(pico, queue):
     for suffix in ("/mail", "2"):
         pico.queue(queue.name + suffix).create()
     assert list(pico.list_queues(prefix=queue.name)) == [queue.name, f"{queue.name}/mail"]
+    assert list(pico.list_queues(prefix=queue.name, page_size=1)) == [queue.name, f"{queue.name}/mail"]
     with pytest.raises(ValueError, match="prefix cannot be combined with starts_with"):
         pico.list_queues(prefix="a", starts_with="b")
 

@@ -3,7 +3,7 @@
 import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/units.ts";
-import { type ListPrefixOptions, toPrefixQuery } from "../core/arguments/list-prefix.ts";
+import { isListed, type ListPrefixOptions, prefixTextOf } from "../core/arguments/list-prefix.ts";
 import { isStreamError, readOutcome, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
 import { queryOf } from "../core/stream/stream-path.ts";
@@ -175,9 +175,9 @@ export async function* listNames(
   const { pageSize, signal } = options;
   let cursor: string | undefined;
   do {
-    const path = `${listPath}${queryOf({ ...filters, ...toPrefixQuery(options), limit: pageSize, cursor })}`;
+    const path = `${listPath}${queryOf({ ...filters, prefix: prefixTextOf(options), limit: pageSize, cursor })}`;
     const page = readGroupList(readDocument((await transport.request({ method: "GET", path, isRepeatable: true, signal })).body));
-    yield* page.names;
+    yield* page.names.filter((name) => isListed(options, name));
     cursor = page.next ?? undefined;
   } while (cursor !== undefined);
 }

@@ -182,7 +182,7 @@ test.each([
   // ls: 0 means the server's page size.
   [["ls"], "GET /?prefix=%2F"],
   [["ls", "--prefix", ""], null],
-  [["ls", "--prefix", "0"], "GET /?prefix=0&match=segments"],
+  [["ls", "--prefix", "0"], "GET /?prefix=0"],
   [["ls", "--prefix", "/"], "GET /?prefix=%2F"],
   [["ls", "--limit", ""], null],
   [["ls", "--limit", "0"], "GET /?prefix=%2F"],

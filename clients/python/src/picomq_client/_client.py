@@ -17,7 +17,7 @@ from ._durations import DAY, Seconds, checked_seconds
 from ._http.transport import Transport
 from ._listing import Listing, checked_page_size
 from ._new_jobs import Inject, checked_inject
-from ._paths import QUEUES_PATH
+from ._paths import QUEUES_PATH, is_under_prefix
 from ._queue.queue import Queue
 from ._result_waits import ResultWaits
 from ._sender import Sender
@@ -101,8 +101,8 @@ class Client:
                 raise TypeError(f"{name} is {value!r}; pass a str")
         if prefix and starts_with:
             raise ValueError("prefix cannot be combined with starts_with; pass one of them")
-        query = {"prefix": prefix or starts_with, "match": "segments" if prefix else None, "limit": checked_page_size(page_size)}
-        return Listing(self._transport, QUEUES_PATH, [query], "items", str)
+        query: dict[str, object] = {"prefix": prefix or starts_with, "limit": checked_page_size(page_size)}
+        return Listing(self._transport, QUEUES_PATH, [query], "items", str, keeps=functools.partial(is_under_prefix, prefix))
 
     def stream(self, name: str) -> Stream:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""

@@ -31,10 +31,11 @@ class Listing(Generic[T]):
         member: str,
         read: Callable[[Any], T],
         check_page: Callable[[dict[str, object], Document], None] | None = None,
+        keeps: Callable[[T], bool] | None = None,
     ) -> None:
         """Lists all pages of each query in turn. `member` names the items in a page, and `read` converts one of them.
 
-        `check_page` gets the query and the page before any of its items is returned.
+        `check_page` gets the query and the page before any of its items is returned. `keeps` selects among the converted items.
         """
         self._transport = transport
         self._path = path
@@ -42,6 +43,7 @@ class Listing(Generic[T]):
         self._member = member
         self._read = read
         self._check_page = check_page
+        self._keeps = keeps
         self._cursor: str | None = None
         self._items: deque[T] = deque()
 
@@ -77,7 +79,7 @@ class Listing(Generic[T]):
     def _take(self, page: Document) -> None:
         if self._check_page is not None:
             self._check_page(self._queries[0], page)
-        self._items = deque(map(self._read, page[self._member]))
+        self._items = deque(item for item in map(self._read, page[self._member]) if self._keeps is None or self._keeps(item))
         self._cursor = page.get("next")
         if self._cursor is None:
             self._queries.popleft()

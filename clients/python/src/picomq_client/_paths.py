@@ -37,6 +37,23 @@ def schedule_path(queue: str, name: str) -> str:
     return f"{queue_path(queue)}/schedules/{_segment('schedule', name, example='nightly')}"
 
 
+def is_under_prefix(prefix: str, name: str) -> bool:
+    """Whether `prefix` covers whole segments of a name that the server has listed for it as plain text.
+
+    A token's automatic prefix is missing from such a name, but may be part of `prefix`. So the name is compared with the longest end of
+    `prefix` that it begins with.
+    """
+    if prefix == "" or prefix.endswith("/"):
+        return True
+    segments = prefix.split("/")
+    for at in range(len(segments)):
+        end = "/".join(segments[at:])
+        for shown in (end, f"/{end}"):
+            if name.startswith(shown):
+                return name == shown or name.startswith(f"{shown}/")
+    return True
+
+
 def check_ref(ref: object) -> None:
     if not isinstance(ref, str) or not REF.fullmatch(ref):
         raise ValueError(f"invalid reference {ref!r}; pass the str that send has returned, or an id as in job(id=...)")

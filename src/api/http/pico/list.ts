@@ -1,6 +1,5 @@
 /** `GET /`: lists streams. */
 
-import { endsBetweenSegments } from "../../../domain/auth/matcher.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
@@ -38,7 +37,7 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   const prefix = resolve(query.get("prefix") ?? "/");
   const after = cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null;
   const itemsMax = Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX);
-  const ranges = rangesOf(grant, prefix, query.get("match") === "segments" && !endsBetweenSegments(prefix));
+  const ranges = rangesOf(grant, prefix);
   const isOutputWanted = wantedOutputs(query.get("outputs"), prefix);
   const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, ranges, after, itemsMax, isOutputWanted);
   const respond = (body: Uint8Array) =>
@@ -61,10 +60,10 @@ function wantedOutputs(parameter: string | undefined, prefix: string): (name: st
 }
 
 /** A token that covers a name, but not all that begin with it, sees that one, and those below it if it covers them. */
-function rangesOf(grant: Grant | null, prefix: string, isWholeSegments: boolean): NameRanges {
+function rangesOf(grant: Grant | null, prefix: string): NameRanges {
+  if (grant === null || grant.allowsUnder("list", prefix || "/")) return [{ prefix, isExact: false }];
   const itself = { prefix, isExact: true };
   const below = { prefix: `${prefix}/`, isExact: false };
-  if (grant === null || grant.allowsUnder("list", prefix || "/")) return isWholeSegments ? [itself, below] : [{ prefix, isExact: false }];
   if (grant.allows("list", prefix)) return grant.allowsUnder("list", below.prefix) ? [itself, below] : [itself];
   if (grant.covers(prefix)) throw grant.refusal(`does not allow the operation list on the prefix ${JSON.stringify(prefix)}`);
   throw grant.notCovered(`the prefix ${JSON.stringify(prefix || "/")}; grant that, or list a longer prefix`, [prefix]);

@@ -1,15 +1,7 @@
 /** Schemas for the headers and query parameters of the Pico protocol. They validate requests and appear in the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
 import { EVENT_TAG_PATTERN } from "../../../wire/event-id.ts";
-import {
-  ContentTypeField,
-  FlagField,
-  PREFIX_MATCH,
-  ProducerIdField,
-  RequiredU64Field,
-  TextField,
-  U64Field,
-} from "../../../wire/field-schemas.ts";
+import { ContentTypeField, FlagField, ProducerIdField, RequiredU64Field, TextField, U64Field } from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { compileFields } from "../../../wire/schema-check.ts";
 import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
@@ -81,15 +73,12 @@ export const picoReadQuery = compileFields(
   }),
 );
 
-export const PICO_LIST_PARAMETERS = ["prefix", "match", "outputs", "limit", "cursor", "start_after"] as const;
+export const PICO_LIST_PARAMETERS = ["prefix", "outputs", "limit", "cursor", "start_after"] as const;
 
 export const picoListQuery = compileFields(
   "parameter",
   Type.Object({
     prefix: TextField("Lists only names that begin with this text."),
-    match: Type.Optional(
-      Type.String({ pattern: PREFIX_MATCH.pattern, description: PREFIX_MATCH.expected, title: PREFIX_MATCH.description }),
-    ),
     outputs: Type.Optional(
       Type.String({
         pattern: "^(true|false)?$",

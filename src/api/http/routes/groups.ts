@@ -1,6 +1,5 @@
 /** The routes under `/_groups` and `/_sys/groups`. Any node serves the list. The others go to the owner of the group's hidden stream. */
 import { Type as t } from "@sinclair/typebox";
-import { isUnderPrefix } from "../../../domain/auth/matcher.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
@@ -16,15 +15,7 @@ import { allowedWaitMs } from "../live/brief-wait.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, Offset, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
-import {
-  decodeSegment,
-  encodeCursor,
-  listDocument,
-  listQuery,
-  PREFIX_QUERY,
-  parseNameSegment,
-  readListPage,
-} from "./framework/parameters.ts";
+import { decodeSegment, encodeCursor, listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 import { assignmentDocument, Commit, groupDocument, Heartbeat, Join, SESSION_MS_DEFAULT } from "./group-documents.ts";
 
@@ -122,7 +113,7 @@ const list = route({
   summary: "List groups",
   description: "Returns one page of the groups that the token may describe. Any node can respond.",
   query: {
-    ...PREFIX_QUERY,
+    prefix: { description: "Only names that begin with this text.", schema: t.String() },
     stream: { description: "Leaves out the groups that are known not to read this stream or topic.", schema: t.String() },
     order: {
       description:
@@ -133,10 +124,10 @@ const list = route({
   },
   responses: { ...ANY_NODE, 200: { description: "A page", schema: GroupList, example: { items: ["workers"] } } },
   async handle({ context, exchange: { grant }, query }) {
-    const { prefix: given = "", match, stream, order, ...paging } = query();
+    const { prefix: given = "", stream, order, ...paging } = query();
     const { after, limit } = readListPage(paging);
     const access = new GroupAccess(grant);
-    const named = match === "segments" ? onlyWholeSegments(access.listFilter(given)) : access.listFilter(given);
+    const named = access.listFilter(given);
     const filter = stream === undefined ? named : onlyReadersOf(grant?.resolve(stream) ?? stream, named);
     if (order === "use") return listByUse(context.groups, access, filter, readRank(after), limit);
     const page = await context.groups.list(filter, after === null ? null : (grant?.resolve(after) ?? after), limit);
@@ -144,10 +135,6 @@ const list = route({
     return listDocument(names, page.hasMore);
   },
 });
-
-function onlyWholeSegments({ prefix, accepts }: GroupFilter): GroupFilter {
-  return { prefix, accepts: (group, streams) => isUnderPrefix(prefix, group) && (accepts?.(group, streams) ?? true) };
-}
 
 function onlyReadersOf(stream: string, { prefix, accepts }: GroupFilter): GroupFilter {
   const mayRead = ({ names, othersPrefix }: KnownStreams): boolean =>

@@ -4,7 +4,6 @@ import { Elysia } from "elysia";
 import { queryOf } from "../../../api/http/server/exchange.ts";
 import { isUnderPrefix } from "../../../domain/auth/matcher.ts";
 import { ADMIN_ITEMS_MAX, STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
-import { PREFIX_MATCH } from "../../../wire/field-schemas.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { requires } from "../http/route-permissions.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
@@ -28,7 +27,11 @@ const SpaceQuery = t.Object({
     }),
   ),
   match: t.Optional(
-    t.String({ pattern: PREFIX_MATCH.pattern, description: PREFIX_MATCH.description, error: "send segments, or leave it out" }),
+    t.String({
+      pattern: "^(segments)?$",
+      description: "`segments` makes `prefix` cover whole segments, as in a token: `/a` then covers `/a` and `/a/b`, but not `/ab`.",
+      error: "send segments, or leave it out",
+    }),
   ),
   limit: t.Optional(
     t.String({

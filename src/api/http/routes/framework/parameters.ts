@@ -2,12 +2,11 @@
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, STREAM_NAME_BYTES_MAX } from "../../../../domain/limits.ts";
 import { PicoError } from "../../../../lib/errors.ts";
-import { PREFIX_MATCH } from "../../../../wire/field-schemas.ts";
 import { toCount } from "../../../../wire/integers.ts";
 import { isText } from "../../../../wire/json-object.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import { invalidField } from "../../../../wire/schema-check.ts";
-import { Expecting, expectedOf, matches } from "../../../../wire/schemas/read-value.ts";
+import { expectedOf, matches } from "../../../../wire/schemas/read-value.ts";
 import { parseStreamName } from "../../../../wire/stream-name.ts";
 import { absoluteName, type Exchange, queryOf } from "../../server/exchange.ts";
 import { readU64 } from "../../server/header-values.ts";
@@ -26,12 +25,6 @@ export interface PathParameter<Value> extends Pick<ParameterSpec, "description" 
 export type QuerySpec = Readonly<Record<string, Omit<ParameterSpec, "name" | "in">>>;
 
 export type QueryValues<Query extends QuerySpec> = { readonly [Name in keyof Query]?: Static<Query[Name]["schema"]> };
-
-/** The parameters with which a list of groups or queues selects names. */
-export const PREFIX_QUERY = {
-  prefix: { description: "Only names that begin with this text.", schema: t.String() },
-  match: { description: PREFIX_MATCH.description, schema: Expecting(PREFIX_MATCH.expected, t.String({ pattern: PREFIX_MATCH.pattern })) },
-} satisfies QuerySpec;
 
 /** The rules of `checkStreamName`, except for the length in bytes. */
 const NAME_PATTERN = "^(?!(.*/)?\\.\\.?(/|$))[^\\u0000-\\u001f\\u007f-\\u009f]+$";

@@ -33,7 +33,7 @@ test("outputs are listed only on request, with or without streams, and a list wi
   await queue.node.create(ordinary);
   const other = await cluster.start(2);
   const list = async (query: string) => namesOf(await cluster.during(ok(null, `${other.url}/?${query}`)));
-  expect(await list("prefix=/jobs/output&match=segments")).toEqual([...outputs, ordinary]);
+  expect(await list("prefix=/jobs/output")).toEqual([...outputs, ordinary]);
   expect(await list("prefix=/jobs/output/&outputs=false")).toEqual([ordinary]);
   expect(await statusOf(null, `${other.url}/?outputs=yes`)).toBe(400);
   cluster.unreachable.add(1);
