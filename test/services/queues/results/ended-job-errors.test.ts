@@ -125,3 +125,10 @@ test("a batch that was prepared for a consumer that catches up does not go to an
   expect(await fetchError(viewer, "/shop/large", 0, 0)).toEqual(["no such column"]);
   expect(await fetchError(null, "/shop/large", 0, 1)).toEqual([HIDDEN]);
 });
+
+test.each(["r", "1-0-0-1"])("a record that only resembles a finished job, with the ref %s, is read as it was appended", async (ref) => {
+  const url = `${node.http.pico}/shop/ordinary-${ref}`;
+  const body = { queue: "q", ref, outcome: "dead", attempts: 1, endedAtMs: 1, error: "mine" };
+  await ok(ROOT, url, { method: "PUT", body });
+  expect((await ok(page, url)).map((record) => JSON.parse(record.body))).toEqual([body]);
+});
