@@ -43,8 +43,8 @@ export interface LimitedIssuer {
 export interface Scope {
   readonly streams: readonly StreamMatcher[];
   /**
-   * The consumer groups that it may join, reset or delete, and the queues that it may use besides those whose names it covers. Absent if
-   * those are all groups and queues on its streams.
+   * The groups and subscriptions that it may consume in or change, and the queues that it may use besides those whose names it covers.
+   * Absent if those are all the consumers of its streams.
    */
   readonly consumerGroups?: readonly Matcher[];
   /** Matches the ids of other tokens. */

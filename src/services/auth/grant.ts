@@ -142,7 +142,7 @@ export class Grant {
     return this.coversAllStreams || matches(this.covered, name);
   }
 
-  /** Whether the scope lists its consumer groups, and this group or queue is not among them. */
+  /** Whether the scope lists its consumer groups, and this group, queue or subscription is not among them. */
   excludesConsumer(name: string): boolean {
     return this.#consumerGroups !== null && !matches(this.#consumerGroups, name);
   }

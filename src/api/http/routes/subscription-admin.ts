@@ -72,9 +72,9 @@ function requireAudience(grant: Grant): void {
 }
 
 function underRoot(permission: Permission): Check {
-  return (grant, exchange) => {
+  return (grant, exchange, { id }) => {
     requireAudience(grant);
-    requireRoot(grant, permission, rootOf(exchange));
+    requireRoot(grant, permission, rootOf(exchange), id);
   };
 }
 

@@ -127,16 +127,25 @@ const AT_LIMIT = failure("Too many streams or subscriptions", "CAPACITY_EXCEEDED
 
 const route = routeOf(FAMILY);
 
-/** A subscription can link any stream under its root, so the token must cover the root. Roots are always absolute. */
-export function requireRoot(grant: Grant, permission: Permission, root: string): void {
+/**
+ * A subscription can link any stream under its root, so the token must cover the root. Roots are always absolute.
+ *
+ * A subscription is a consumer, as a group is. So a scope that lists its consumer groups may claim or change only those with such an id.
+ * `rawId` is percent-encoded, and is undefined unless the request names one subscription.
+ */
+export function requireRoot(grant: Grant, permission: Permission, root: string, rawId: string | undefined): void {
   if (permission === "view") requireViewOfConsumers(grant);
   else requireConsumeFor(grant, permission);
   const permissions = [...consumerPermissions(grant, permission === "view" ? "view" : "read"), permission];
   grant.requireAll(permissions, [{ prefix: `${root}/` }], "do this with a subscription under that root");
+  if (permission === "view" || rawId === undefined || grant.scope.consumerGroups === undefined) return;
+  const id = FAMILY.parameters.id.parse(rawId);
+  if (!grant.excludesConsumer(grant.resolve(id))) return;
+  throw grant.refusal(`may not use the subscription ${JSON.stringify(id)}, which is not among its consumerGroups; add it there`);
 }
 
 function underRoot(permission: Permission): Check {
-  return (grant, _, { root }) => requireRoot(grant, permission, root ? parseStreamName(root) : "");
+  return (grant, _, { root, id }) => requireRoot(grant, permission, root ? parseStreamName(root) : "", id);
 }
 
 type SubscriptionCall = Pick<Call<{ readonly id: string }>, "context" | "exchange" | "root" | "params">;
