@@ -24,9 +24,7 @@ import {
   withoutHiddenTopics,
 } from "./consumer-bytes.ts";
 import type { GroupCall } from "./group-call.ts";
-
-const NO_COMPLETE_MEMBER =
-  "the leader of a Kafka group cannot assign a topic that its token does not cover; let one member read all of the group's topics, or use group.protocol=consumer";
+import { withHiddenTopics } from "./hidden-topics.ts";
 
 export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupCall): Promise<ResponseBody<"JoinGroup">> {
   const { body, version } = request;
@@ -43,22 +41,17 @@ export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupC
     const result = await call.groups.classic.join(group, join, call.client.signal);
     if (result.kind === "id_required") return reject(ERROR_CODES.MEMBER_ID_REQUIRED, result.memberId);
     const { memberId, generation, protocolType, protocolName, leaderId, skipsAssignment } = result;
+    const shownToLeader = (metadata: Uint8Array): Uint8Array =>
+      protocolType === CONSUMER_PROTOCOL_TYPE ? withoutHiddenTopics(metadata, call.client.grant) : metadata;
     const members = result.members.map((member) => ({
       memberId: member.memberId,
       groupInstanceId: member.instanceId,
-      metadata: protocolType === CONSUMER_PROTOCOL_TYPE ? shownToLeader(member.metadata, body.groupId, call) : fromOpaque(member.metadata),
+      metadata: shownToLeader(fromOpaque(member.metadata)),
     }));
     return { generationId: generation, protocolType, protocolName, leader: leaderId, skipAssignment: skipsAssignment, memberId, members };
   } catch (error) {
     return reject(call.errorCodeOf(error), body.memberId);
   }
-}
-
-function shownToLeader(opaque: Opaque, group: string, { client, context }: GroupCall): Uint8Array {
-  const metadata = fromOpaque(opaque);
-  const shown = withoutHiddenTopics(metadata, client.grant);
-  if (shown !== metadata) context.notices.warn(NO_COMPLETE_MEMBER, { group });
-  return shown;
 }
 
 function readJoin({ body, version, clientId }: KafkaRequest<"JoinGroup">, call: GroupCall): ClassicJoin {
@@ -116,12 +109,14 @@ async function readShares(group: string, { assignments, memberId: leaderId }: Re
   checkSize(assignments.map(({ assignment }) => assignment));
   // The leader may have seen a new partition on another node.
   await refreshView(call.context.metadata);
-  const isConsumer = (await call.groups.classic.summary(group, leaderId))?.protocolType === CONSUMER_PROTOCOL_TYPE;
+  const summary = await call.groups.classic.summary(group, leaderId);
+  const isConsumer = summary?.protocolType === CONSUMER_PROTOCOL_TYPE;
   const shareOf = (bytes: Uint8Array): MemberShare => ({
     assignment: toOpaque(bytes),
     assigned: isConsumer ? assignedStreamIds(call, bytes) : [],
   });
-  return new Map(assignments.map(({ memberId, assignment }) => [memberId, shareOf(assignment)]));
+  const shares = new Map(assignments.map(({ memberId, assignment }) => [memberId, shareOf(assignment)]));
+  return isConsumer ? withHiddenTopics(call, summary, shares) : shares;
 }
 
 export async function heartbeat({ body }: KafkaRequest<"Heartbeat">, call: GroupCall): Promise<ResponseBody<"Heartbeat">> {
