@@ -3,9 +3,7 @@
  * - The token must allow the request's operation on every stream that the request names.
  * - A group whose name begins with a slash also belongs to that part of the namespace, as a stream does.
  * - If the scope has `consumerGroups`, the token may change only those groups.
- * - Other names are shared, so only a group's streams tell whose it is, unless the token has been given the group by name. The token must
- *   allow the operation on one of them. To join or change the group, it must also allow it on all that the members subscribe to, which
- *   keeps a tenant out of a running group that reads the streams of all tenants.
+ * - For any other name, the group's streams decide (`token-guard.ts`).
  * - A member needs only its own streams, whatever the group reads besides.
  * - The token sees nothing of a group's other streams, and cannot delete the group while it has any.
  */
@@ -14,8 +12,8 @@ import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { isText } from "../../wire/json-object.ts";
 import { checkStreamName } from "../../wire/stream-name.ts";
 import { consumerPermissions, type Grant, mayViewConsumers, mayViewConsumersUnder } from "../auth/grant.ts";
-import { describeOperations } from "../auth/missing-rights.ts";
 import type { GroupFilter, GroupGuard, GroupService, KnownStreams } from "./core/group-service.ts";
+import { ownsGroupName, TokenGuard } from "./token-guard.ts";
 
 const SEGMENT_QUERY = /\?(?:partition|segment)=\d+$/;
 
@@ -65,31 +63,12 @@ export class GroupAccess {
     const { grant } = this;
     const permissions = this.#permissions;
     if (grant === null || permissions.every((each) => grant.allowsUnder(each, "/"))) return null;
-    const isAllowed = (name: string): boolean => grant.allowsAll(permissions, name);
-    const operations = describeOperations(permissions);
-    return {
-      checkUse: (group, streams, subscribed) => {
-        const isStranger = streams.length > 0 && !streams.some(isAllowed);
-        const wouldDisturb = this.action === "consume" && !subscribed.values().every(isAllowed);
-        if (!(isStranger || wouldDisturb) || group.startsWith("/") || grant.wasGivenGroup(group)) return;
-        const problem = isStranger ? "any stream of this group" : "all streams that the members of this group read";
-        const remedy = `grant ${operations} on them, name the group in its consumerGroups, or use another group`;
-        throw grant.refusal(`does not cover ${problem}; ${remedy}`);
-      },
-      checkMember: (subscription) => this.requireMember(subscription),
-      checkDelete(streams) {
-        if (streams.every(isAllowed)) return;
-        throw grant.refusal(`does not cover all streams of this group; grant ${operations} on each, or delete only the offsets of its own`);
-      },
-      shows: isAllowed,
-    };
+    return new TokenGuard(grant, permissions);
   }
 
   /** Throws unless the token may act as, or look at, a member that subscribes to these streams. */
   requireMember(subscription: readonly string[]): void {
-    const { grant } = this;
-    if (grant === null || subscription.every((name) => this.allowsStream(name))) return;
-    throw grant.refusal(`does not cover all streams of a member of this group; grant ${describeOperations(this.#permissions)} on each`);
+    this.guard()?.checkMember(subscription);
   }
 
   /** Returns the absolute name of a stream or topic in the request. */
@@ -132,7 +111,7 @@ export class GroupAccess {
     const { grant } = this;
     const prefix = grant?.resolve(given) ?? given;
     if (grant === null || mayViewConsumersUnder(grant, "/")) return { prefix, accepts: null };
-    return { prefix, accepts: (group, streams) => mayListGroup(grant, group, streams) };
+    return { prefix, accepts: (group, streams) => mayDescribeGroup(grant, group, streams) };
   }
 
   /** The inverse of `groupName`. */
@@ -142,11 +121,18 @@ export class GroupAccess {
   }
 }
 
-export function mayListGroup(grant: Grant, group: string, { names, othersPrefix }: KnownStreams): boolean {
+/** A group with no streams, or with unknown ones, may be another tenant's. Then only a name that belongs to the token is safe to show. */
+function mayDescribeGroup(grant: Grant, group: string, { names, othersPrefix }: KnownStreams): boolean {
+  if (group.startsWith("/") && !mayViewConsumers(grant, group)) return false;
+  if (ownsGroupName(grant, group) || names.some((name) => mayViewConsumers(grant, name))) return true;
+  return othersPrefix !== null && mayViewConsumersUnder(grant, othersPrefix);
+}
+
+/** Whether the token may see all that is known of a group, such as its total lag. */
+export function mayViewWholeGroup(grant: Grant, group: string, { names, othersPrefix }: KnownStreams): boolean {
   const isPath = group.startsWith("/");
   if (isPath && !mayViewConsumers(grant, group)) return false;
   if (!names.every((name) => mayViewConsumers(grant, name))) return false;
-  // A group with no streams, or with unknown ones, may be another tenant's. Then only a name that belongs to the token is safe to show.
   const hasOnlyOwnStreams = othersPrefix === null ? names.length > 0 : mayViewConsumersUnder(grant, othersPrefix);
   return hasOnlyOwnStreams || isPath;
 }

@@ -12,7 +12,7 @@ import type { StreamService } from "../streams/stream-service.ts";
 import { describeGroup, summarize } from "./catalog/describe.ts";
 import { GroupDirectory } from "./catalog/directory.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
-import { GroupLookup, newMemberId } from "./coordinator/lookup.ts";
+import { CHANGE_ALL, CONSUME, DESCRIBE, GroupLookup, newMemberId } from "./coordinator/lookup.ts";
 import type {
   Assignment,
   ClassicGroupService,
@@ -25,6 +25,7 @@ import type {
   GroupPage,
   GroupService,
   GroupsByUse,
+  GroupUse,
   HeldUnits,
   JoinRequest,
   JoinResponse,
@@ -92,8 +93,10 @@ export class Groups implements GroupService {
   async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<JoinResponse> {
     // The first assignment should include a stream that was just created on another node.
     await refreshView(this.deps.metadata);
-    const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
-    this.lookup.checkGuard(coordinator, request.memberId);
+    const use: GroupUse = { kind: "join", protocolType: "", instanceId: request.instanceId };
+    const coordinator =
+      request.memberId === null ? await this.lookup.create(group, use) : await this.lookup.ofMember(group, request.memberId);
+    this.lookup.checkGuard(coordinator, use, request.memberId);
     return coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
   }
 
@@ -115,7 +118,7 @@ export class Groups implements GroupService {
     const coordinator = await this.lookup.ofMember(group, claim.memberId);
     const assignment = await coordinator.awaitAssignment(claim, held, signal);
     // The member may have joined again meanwhile, with another token and other streams.
-    this.lookup.checkGuard(coordinator, claim.memberId);
+    this.lookup.checkGuard(coordinator, CONSUME, claim.memberId);
     return assignment;
   }
 
@@ -134,12 +137,13 @@ export class Groups implements GroupService {
     if (claim !== null) return (await this.lookup.ofMember(group, claim.memberId, changes)).commit(commits, claim);
     // A commit that is rejected must not create the group.
     resolveCommits(metadata.view, commits);
-    return (await this.lookup.create(group, changes)).commit(commits, null);
+    const use = this.lookup.changeOf(offsets.map(([streamId]) => streamId));
+    return (await this.lookup.create(group, use, changes)).commit(commits, null);
   }
 
   async offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>> {
     const { view } = this.deps.metadata;
-    const coordinator = await this.lookup.find(group);
+    const coordinator = await this.lookup.find(group, CONSUME);
     if (coordinator === null) return new Map();
     const wanted = new Set(names);
     return coordinator.respond(() => {
@@ -159,13 +163,14 @@ export class Groups implements GroupService {
     const { metadata } = this.deps;
     // A client takes a name without units for one that is new to the group, and may then skip the stream's records.
     if (options.stream !== undefined && unitsOf(metadata.view, options.stream, new Map()).length === 0) await refreshView(metadata);
-    return describeGroup(this.deps, await this.lookup.require(group), options, (name) => this.lookup.shows(name));
+    const coordinator = await this.lookup.require(group, options.stream === undefined ? DESCRIBE : CONSUME);
+    return describeGroup(this.deps, coordinator, options, (name) => this.lookup.shows(name));
   }
 
   async deleteOffsets(group: string, name: string): Promise<number> {
     const { metadata } = this.deps;
     await refreshView(metadata);
-    const coordinator = await this.lookup.find(group);
+    const coordinator = await this.lookup.find(group, { kind: "change", names: [name] });
     if (coordinator === null) return 0;
     return coordinator.change(() => {
       const refusal = (problem: string): PicoError => new PicoError("conflict", `group ${JSON.stringify(group)} ${problem}`);
@@ -193,7 +198,7 @@ export class Groups implements GroupService {
 
   /** Returns whether the group was deleted. Throws `unavailable` if it changes after the condition has held. */
   async deleteIf(group: string, condition: (coordinator: Coordinator) => boolean): Promise<boolean> {
-    const coordinator = await this.lookup.require(group);
+    const coordinator = await this.lookup.require(group, CHANGE_ALL);
     const { log } = coordinator;
     const tail = await coordinator.respond(() => (condition(coordinator) ? log.tail : null));
     if (tail === null) return false;

@@ -3,10 +3,12 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { startSqsNode } from "../../api/sqs/support/sqs-node.ts";
 import { Caller, REQUIRES_TOKENS } from "../../docs/permissions/caller.ts";
+import { send } from "./secure-cluster.ts";
 
 setDefaultTimeout(120_000);
 
 const NOT_LISTED = "is not among its consumerGroups";
+const NOT_ALL = "does not cover all streams of this group";
 const OTHERS = "/_sys/queues/alerts";
 
 const node = await startSqsNode(REQUIRES_TOKENS);
@@ -21,6 +23,10 @@ function holderOf(scope: ScopeInput, issuer = root): Promise<Caller> {
 
 function inGroupEtl(...ops: NonNullable<ScopeInput["ops"]>): Promise<Caller> {
   return holderOf({ streams: [{ exact: "/telemetry" }], ops, consumerGroups: [{ exact: "etl" }] });
+}
+
+function join(caller: Caller, group: string, ...subscription: string[]): Promise<{ readonly memberId: string }> {
+  return caller.http("POST", `/_groups/${group}/members`, { subscription, incremental: true, sessionTimeoutMs: 120_000 });
 }
 
 describe("a token that lists its consumer groups", () => {
@@ -115,19 +121,20 @@ describe("a group with an offset in a stream that the token does not cover", () 
     await root.pico("create /foreign --partitions 2");
   });
 
-  test("is consumed, described and reset without that stream, and deleted once its offsets are", async () => {
+  test("is consumed and described without that stream, and reset and deleted once its offsets are gone", async () => {
     await root.client.group("shared").commit({ "/own": 0, "/foreign?partition=0": 0, "/foreign?partition=1": 0 });
     const holder = await holderOf(OWN);
     const group = holder.client.group("shared");
     expect(await Array.fromAsync(group.consume("/own", { live: "off" }))).toHaveLength(1);
-    expect(await group.reset({ to: "start" })).toEqual({ "/own": 0 });
+    await expect(group.reset({ to: "start" })).rejects.toThrow(NOT_ALL);
     expect(JSON.stringify([await group.describe(), await group.offsets()])).not.toContain("foreign");
-    await expect(group.delete()).rejects.toThrow("does not cover all streams of this group");
+    await expect(group.delete()).rejects.toThrow(NOT_ALL);
     await expect(group.deleteOffsets("/foreign")).rejects.toMatchObject({ code: "permission_denied" });
 
     expect(await root.pico("group delete-offsets shared /foreign")).toBe("deleted=2\n");
     expect(await root.pico("group delete-offsets shared /foreign")).toBe("deleted=0\n");
     expect(Object.keys(await root.client.group("shared").offsets())).toEqual(["/own"]);
+    expect(await group.reset({ to: "start" })).toEqual({ "/own": 0 });
     expect(await group.delete()).toBe(true);
   });
 
@@ -140,12 +147,73 @@ describe("a group with an offset in a stream that the token does not cover", () 
     expect(Object.keys(await root.client.group("busy").offsets())).toHaveLength(1);
   });
 
-  test("cannot be entered by a tenant that names it in a token of its own making", async () => {
-    await root.client.group("taken").commit({ "/foreign?partition=0": 0 });
+  test("is consumed from a chosen start by a token that covers none of its streams", async () => {
+    await root.client.group("moved").commit({ "/foreign?partition=0": 0 });
+    const group = (await holderOf(OWN)).client.group("moved");
+    expect(await Array.fromAsync(group.consume("/own", { from: { since: new Date(0) }, live: "off" }))).toHaveLength(1);
+  });
+
+  test("cannot be entered, while it runs, by a tenant that names it in a token of its own making", async () => {
+    await join(root, "taken", "/foreign");
     const named = { ...OWN, consumerGroups: [{ exact: "taken" }] };
     const tenant = await holderOf({ ...OWN, ops: ["read", "head", "issue_token"], tokens: [{ prefix: "" }], audiences: ["pico", "admin"] });
     const commitWith = ({ client }: Caller): Promise<void> => client.group("taken").commit({ "/own": 0 });
     await expect(commitWith(await holderOf(named, tenant))).rejects.toThrow("does not cover any stream of this group");
     await commitWith(await holderOf(named));
   });
+});
+
+describe("another team's stopped group", () => {
+  const readerOf = (...names: string[]) => holderOf({ streams: names.map((exact) => ({ exact })), ops: ["read", "head"] });
+  let billing: Caller;
+  let other: Caller;
+
+  beforeAll(async () => {
+    for (const stream of ["/catalog", "/payments", "/x"]) await root.http("PUT", stream, { n: 1 });
+    billing = await readerOf("/catalog", "/payments");
+    other = await readerOf("/catalog", "/x");
+  });
+
+  test("keeps its offsets in a stream that both read, even once the other has added a stream", async () => {
+    const offsets = { "/catalog": 1, "/payments": 1 };
+    await billing.client.group("billing").commit(offsets);
+    const group = other.client.group("billing");
+    for (const isAdded of [false, true]) {
+      if (isAdded) await group.commit({ "/x": 0 });
+      await expect(group.reset({ to: "start", names: ["/catalog"] })).rejects.toThrow(NOT_ALL);
+      await expect(group.deleteOffsets("/catalog")).rejects.toThrow(NOT_ALL);
+    }
+    expect(await billing.client.group("billing").offsets()).toMatchObject({ "/catalog": { position: 1 } });
+    expect(await billing.client.group("billing").reset({ to: "start" })).toEqual({ "/catalog": 0, "/payments": 0 });
+  });
+
+  test.each([true, false])("admits its own consumers beside the other's member, if it has offsets: %p", async (hasOffsets) => {
+    const group = `joined-${hasOffsets}`;
+    const { memberId } = await join(billing, group, "/payments");
+    if (hasOffsets) await billing.client.group(group).commit({ "/catalog": 1, "/payments": 1 });
+    await billing.http("DELETE", `/_groups/${group}/members/${memberId}`);
+    await join(other, group, "/x");
+    expect(await join(billing, group, "/catalog", "/payments")).toHaveProperty("memberId");
+  });
+});
+
+test("a token that lists its consumer groups may use only the subscriptions in that list", async () => {
+  const config = { type: "pull-wake", pattern: "events/*", wake_stream: "wake" };
+  await root.http("PUT", "/fleet/wake");
+  for (const id of ["alerts", "etl"]) await root.http("PUT", `/_sys/subscriptions/${id}?root=/fleet`, config);
+  await root.http("PUT", "/fleet/events/a", { n: 1 });
+  const etl = await holderOf({
+    streams: [{ prefix: "/fleet/" }],
+    ops: ["read", "create", "append", "delete"],
+    audiences: ["pico", "durable_streams"],
+    consumerGroups: [{ exact: "etl" }],
+  });
+  const claim = (id: string) =>
+    send(etl.token, `${node.durableStreams}/fleet/__ds/subscriptions/${id}/claim`, { method: "POST", body: { worker: "w" } });
+  expect(await (await claim("alerts")).text()).toContain(NOT_LISTED);
+  expect((await claim("%65tl")).status).toBe(200);
+  for (const method of ["PUT", "PATCH", "DELETE"]) {
+    await expect(etl.http(method, "/_sys/subscriptions/alerts?root=/fleet", config), method).rejects.toThrow(NOT_LISTED);
+  }
+  expect(await etl.http("GET", "/_sys/subscriptions/alerts?root=/fleet")).toMatchObject({ id: "alerts" });
 });

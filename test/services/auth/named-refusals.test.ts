@@ -62,6 +62,23 @@ test.each(TEAMS)("lists a request about the %s objects if and only if it is refu
   }
 });
 
+test.each([
+  ["view", 200],
+  ["append", 403],
+] as const)("finishedJobs is listed as it is decided for a token with %s on the outputs", async (operation, status) => {
+  const queue = `finishing-${operation}`;
+  await ok(ROOT, `${node.pico}/_sys/queues/${queue}`, { method: "PUT" });
+  const streams = [
+    { exact: `/${queue}`, ops: ["read", "create"] },
+    { prefix: `/${queue}/output/`, ops: [operation] },
+    { exact: "/endings", ops: ["append", "create"] },
+  ] as const;
+  const caller = await issue(node, { streams, audiences: AUDIENCES });
+  const response = await send(caller, `${node.pico}/_sys/queues/${queue}`, { method: "PATCH", body: { finishedJobs: "/endings" } });
+  const listed = (await refusalsOf("queue", queue, caller))["PATCH /pico/_sys/queues/{queue} finishedJobs"];
+  expect([response.status, listed]).toEqual([status, (await response.json()).message]);
+});
+
 test("no reason names the source of a queue that the token does not cover", async () => {
   expect(JSON.stringify(await refusalsOf("queue", "hidden"))).not.toContain("/hidden/jobs");
 });

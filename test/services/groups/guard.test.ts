@@ -1,7 +1,7 @@
 /** Which check of its guard a request must pass. */
 import { expect, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { GroupService, JoinRequest } from "../../../src/services/groups/core/group-service.ts";
+import type { GroupService, GuardedGroup, JoinRequest } from "../../../src/services/groups/core/group-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { NodeGroup } from "../ownership/node-group.ts";
 import { joinRequest } from "./classic/requests.ts";
@@ -18,7 +18,8 @@ function requireAll(streams: readonly string[]): void {
 async function start(nodes: NodeGroup) {
   const wide: GroupService = (await nodes.start(1)).groups;
   const narrow = wide.guardedBy({
-    checkUse(_group, streams) {
+    owns: () => true,
+    checkUse({ streams }) {
       if (!streams.some(isShown)) requireAll(streams);
     },
     checkMember: requireAll,
@@ -77,4 +78,22 @@ test("a member goes on beside one with other streams, but cannot act in its name
   expect(await settled(waiting)).toMatchObject({ memberId });
   const asOther = [narrow.assignment("g", other), narrow.heartbeat("g", other), narrow.leave("g", other)];
   expect(await settled(Promise.all(asOther.map(outcomeOf)))).toEqual([DENIED, DENIED, DENIED]);
+});
+
+test("the guard gets a group's original streams and earlier subscriptions after a restart too", async () => {
+  using nodes = new NodeGroup();
+  const seen: GuardedGroup[] = [];
+  const guard = {
+    checkUse: (group: GuardedGroup) => seen.push(group),
+    owns: () => false,
+    checkMember() {},
+    checkDelete() {},
+    shows: isShown,
+  };
+  const first = await nodes.start(1);
+  await settled(first.groups.join("g", httpJoin("/secret", true), NEVER));
+  await settled(first.groups.guardedBy(guard).join("g", httpJoin("/t", true), NEVER));
+  await settled(first.stop());
+  await settled((await nodes.start(1)).groups.guardedBy(guard).offsets("g", []));
+  expect(seen.at(-1)).toMatchObject({ originalStreams: ["/secret"], subscriptions: [["/secret"], ["/secret", "/t"]] });
 });

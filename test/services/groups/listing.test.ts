@@ -41,10 +41,10 @@ test("another node lists the groups of a token's streams without loading any, an
   for (const [group, streams] of Object.entries(groups)) await commit(owner, group, streams);
   await nodes.until("all groups have marks", () => Object.keys(groups).every((group) => markedStreams(other, group) !== undefined));
   using loads = spyOn(Coordinator, "load");
-  expect(await list(other)).toEqual(["billing", "many"]);
-  await commit(owner, "billing", ["/other/orders"]);
-  await nodes.until("the mark has changed", () => markedStreams(other, "billing")?.length === 2);
-  expect(await list(other)).toEqual(["many"]);
+  expect(await list(other)).toEqual(["billing", "many", "mixed"]);
+  await commit(owner, "foreign", ["/acme/orders"]);
+  await nodes.until("the mark has changed", () => markedStreams(other, "foreign")?.length === 2);
+  expect(await list(other)).toEqual(["billing", "foreign", "many", "mixed"]);
   expect(loads).not.toHaveBeenCalled();
 });
 

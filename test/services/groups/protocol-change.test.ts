@@ -234,7 +234,8 @@ test.each(CHANGES)("from %s to %s, the guard gets the streams of the waiting mem
   await memberOf(to, ["/b"]).poll(node);
   const checked: (readonly string[])[] = [];
   const guarded = node.groups.guardedBy({
-    checkUse: (_group, streams) => checked.push(streams),
+    checkUse: ({ streams }) => checked.push(streams),
+    owns: () => true,
     checkMember() {},
     checkDelete() {},
     shows: () => true,

@@ -44,6 +44,10 @@ test.each<[string, GroupRecord]>([
     '{"version":8,"memberChanges":{"isHttp":true,"generation":3,"members":[],"left":["a"]}}',
     { memberChanges: { isHttp: true, generation: 3, members: [], left: ["a"] } },
   ],
+  [
+    '{"version":8,"originalStreams":["/a","/b"],"earlierSubscriptions":[["/a"]]}',
+    { originalStreams: ["/a", "/b"], earlierSubscriptions: [["/a"]] },
+  ],
 ])("%s is a permanent form", (text, record) => {
   const written = text.replace(/"version":\d/, '"version":8');
   expect(Buffer.from(encodeStateRecord(GROUP_RECORD_VERSION, record)).toString()).toBe(written);

@@ -2,14 +2,13 @@
  * Finds the requests about one stream, queue, group or root of subscriptions that a token is refused. After the checks that a route
  * declares, it runs those that the service makes once it knows the object's streams. It loads no queue and no group.
  */
-import { textOf } from "../../../domain/auth/matcher.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { type Grant, requireConsume } from "../../../services/auth/grant.ts";
-import type { GroupService, KnownStreams } from "../../../services/groups/core/group-service.ts";
+import { CHANGE_ALL, DESCRIBE } from "../../../services/groups/coordinator/lookup.ts";
+import type { GroupService, GuardedGroup, KnownStreams } from "../../../services/groups/core/group-service.ts";
 import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { sourceOfQueue } from "../../../services/queues/definitions/directory.ts";
-import { outputDirectory } from "../../../services/queues/definitions/output-streams.ts";
-import { QueueAccess } from "../../../services/queues/definitions/queue-access.ts";
+import { QueueAccess, READ_OUTPUT } from "../../../services/queues/definitions/queue-access.ts";
 import { queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
 import { queueActionOf } from "./queues/queue-permissions.ts";
 import { checksOn, type RequestCheck } from "./refusals.ts";
@@ -57,20 +56,16 @@ function queueChecks(view: View, grant: Grant, queue: string, checksOfRoutes: (s
       // This comes before the route's own checks, whose refusals would name a source that the token may not learn.
       for (const action of actions) access.checkSource(source, queue, action);
       run();
-      checkOutputs(grant, request, source);
+      checkOutputs(access, request, source);
     };
     return { request, permissions, run: runAll };
   });
 }
 
 /** Two requests also need a right on the outputs of the jobs. One that reads an output may be allowed for only some jobs. */
-function checkOutputs(grant: Grant, request: string, source: string): void {
-  const directory = outputDirectory(source);
-  if (request.endsWith(" finishedJobs"))
-    grant.requireAll(["append"], [{ prefix: directory }], "have the results of jobs copied to finishedJobs");
-  if (!request.startsWith("GET ") || !request.endsWith("/output")) return;
-  const mayViewSome = grant.streamsAllowing("view").some((matcher) => textOf(matcher).startsWith(directory));
-  if (!mayViewSome) grant.requireAll(["view"], [{ prefix: directory }], "read the output of a job");
+function checkOutputs(access: QueueAccess, request: string, source: string): void {
+  if (request.endsWith(" finishedJobs")) access.checkCopyOfResults(source);
+  if (request.startsWith("GET ") && request.endsWith("/output")) access.checkSomeOutput(source, READ_OUTPUT);
 }
 
 async function groupChecks(
@@ -80,15 +75,26 @@ async function groupChecks(
   checksOfRoutes: readonly RequestCheck[],
 ): Promise<RequestCheck[]> {
   const { names, othersPrefix } = await knownStreamsOf(groups, group);
+  const stopped: GuardedGroup = {
+    name: group,
+    streams: names,
+    originalStreams: names,
+    subscriptions: [],
+    hasMembers: false,
+    protocolType: null,
+    replaced: [],
+  };
   return checksOfRoutes.map(({ request, permissions, run }) => {
     const access = new GroupAccess(grant, permissions.includes(requireConsume) ? "consume" : "view");
     const runAll = (): void => {
       run();
       access.groupName(group);
       const guard = access.guard();
-      // Only a loaded group knows what its members subscribe to, so a request can still be refused for that.
-      if (othersPrefix === null && !request.includes("{member}")) guard?.checkUse(group, names, new Set());
-      if (request.startsWith("DELETE ") && request.endsWith("{group}")) guard?.checkDelete(names);
+      // Only a loaded group knows its members and its original streams, so the requests under its path can still be refused for those.
+      if (guard === null || !request.endsWith("{group}")) return;
+      const isDelete = request.startsWith("DELETE ");
+      if (othersPrefix === null) guard.checkUse(stopped, isDelete ? CHANGE_ALL : DESCRIBE);
+      if (isDelete) guard.checkDelete(names);
     };
     return { request, permissions, run: runAll };
   });

@@ -6,7 +6,7 @@ import { ACT_TARGETS } from "../../../services/audit/acts.ts";
 import type { AuditEntry } from "../../../services/audit/entry.ts";
 import { type Grant, mayViewConsumers, mayViewConsumersUnder } from "../../../services/auth/grant.ts";
 import type { GroupFilter } from "../../../services/groups/core/group-service.ts";
-import { mayListGroup } from "../../../services/groups/group-access.ts";
+import { mayViewWholeGroup } from "../../../services/groups/group-access.ts";
 import { sourceOfQueue } from "../../../services/queues/definitions/directory.ts";
 import { QueueAccess } from "../../../services/queues/definitions/queue-access.ts";
 import { queueOfStream, queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
@@ -37,7 +37,7 @@ export async function listVisible(
   kind: "group" | "queue",
 ): Promise<readonly string[]> {
   if (kind === "group") {
-    const filter: GroupFilter = { prefix: "", accepts: (group, streams) => mayListGroup(grant, group, streams) };
+    const filter: GroupFilter = { prefix: "", accepts: (group, streams) => mayViewWholeGroup(grant, group, streams) };
     return (await node.groups.list(filter, null, Number.POSITIVE_INFINITY)).groups;
   }
   const access = new QueueAccess(grant);
@@ -136,7 +136,7 @@ export function confineActs(grant: Grant | null, acts: ClusterActs["acts"]): Act
     const target = ACT_TARGETS[act.act];
     if (target === "token") return mayList(act.name);
     if (!grant.isConfined) return true;
-    if (target === "group") return act.groupStreams !== undefined && mayListGroup(grant, act.name, act.groupStreams);
+    if (target === "group") return act.groupStreams !== undefined && mayViewWholeGroup(grant, act.name, act.groupStreams);
     // The name is the subscription's path, which begins with its root.
     if (target === "subscription") return mayViewConsumersUnder(grant, act.name.slice(0, act.name.indexOf("/__ds/") + 1));
     return target === "stream" ? grant.covers(act.name) : coversQueue(act);

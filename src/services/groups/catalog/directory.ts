@@ -14,7 +14,7 @@ import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { Coordinator } from "../coordinator/coordinator.ts";
-import type { GroupLookup } from "../coordinator/lookup.ts";
+import { DESCRIBE, type GroupLookup } from "../coordinator/lookup.ts";
 import {
   type GroupFilter,
   type GroupOverview,
@@ -107,7 +107,7 @@ export class GroupDirectory {
 
   /** Brings the group into memory, where the next round marks it. */
   async loadForMarking(group: string): Promise<void> {
-    await this.lookup.find(group);
+    await this.lookup.find(group, DESCRIBE);
   }
 
   /** See `GroupService.overviews`. */
@@ -138,7 +138,7 @@ export class GroupDirectory {
 
   async #ask(group: string): Promise<GroupOverview[]> {
     try {
-      const coordinator = await this.lookup.find(group);
+      const coordinator = await this.lookup.find(group, DESCRIBE);
       if (coordinator === null) return [];
       const { protocol, protocolType, state } = await coordinator.respond(() => summarize(coordinator));
       return [{ group, protocol, protocolType, state }];

@@ -263,10 +263,36 @@ export interface TransactionalOffsetService {
   stage(group: string, staged: StagedOffsets, claim: ClassicClaim, onApplied?: OnApplied): Promise<void>;
 }
 
+/** What a request does to a group, unless it comes from one of the group's members. */
+export type GroupUse =
+  /** Shows the whole group. */
+  | { readonly kind: "describe" }
+  /** What a consumer asks before it joins, and what a member sends that has been removed. */
+  | { readonly kind: "consume" }
+  /** `protocolType` is as Kafka lists it, and so is empty for HTTP. */
+  | { readonly kind: "join"; readonly protocolType: string; readonly instanceId: string | null }
+  /** Changes the offsets in these streams and topics. Null stands for the whole group. */
+  | { readonly kind: "change"; readonly names: readonly string[] | null };
+
+/** What decides whether a token may use a group. */
+export interface GuardedGroup {
+  readonly name: string;
+  readonly streams: readonly string[];
+  /** See `stream-history.ts` for these two. */
+  readonly originalStreams: readonly string[];
+  readonly subscriptions: readonly (readonly string[])[];
+  readonly hasMembers: boolean;
+  /** That of its latest consumers, or null if it has had none. */
+  readonly protocolType: string | null;
+  /** The subscription of the static member that a join would replace. */
+  readonly replaced: readonly string[];
+}
+
 /** Applies a request's token to the streams and topics that a group has. The checks throw to reject the request. */
 export interface GroupGuard {
-  /** For a request that is not a member's, such as a first join or a look at the offsets. `subscribed` are the members' streams. */
-  checkUse(group: string, streams: readonly string[], subscribed: ReadonlySet<string>): void;
+  checkUse(group: GuardedGroup, use: GroupUse): void;
+  /** Whether the token may do anything with the group's offsets in the streams that it covers. */
+  owns(group: GuardedGroup): boolean;
   /** For a request in the name of a member. What the other members read does not matter to it. */
   checkMember(subscription: readonly string[]): void;
   checkDelete(streams: readonly string[]): void;

@@ -8,8 +8,8 @@ import { unknownMember } from "../classic/admission.ts";
 import type { Reply } from "../classic/membership.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "../classic/protocol.ts";
 import type { Coordinator } from "../coordinator/coordinator.ts";
-import { type GroupLookup, newMemberId } from "../coordinator/lookup.ts";
-import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges, OnApplied } from "../core/group-service.ts";
+import { CHANGE_ALL, CONSUME, DESCRIBE, type GroupLookup, newMemberId } from "../coordinator/lookup.ts";
+import type { ClassicGroupService, CommittedOffset, GroupSummary, GroupUse, OffsetChanges, OnApplied } from "../core/group-service.ts";
 import { checkCommit, identify } from "../membership/member-epochs.ts";
 
 export interface ClassicGroupsDeps {
@@ -25,9 +25,10 @@ export class ClassicGroups implements ClassicGroupService {
 
   async join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult> {
     const { memberId, profile } = request;
-    const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
+    const use: GroupUse = { kind: "join", protocolType: request.protocolType, instanceId: profile.instanceId };
+    const coordinator = await (memberId === null ? this.lookup.create(group, use) : this.lookup.ofMember(group, memberId));
     if (memberId === null && coordinator.hasMembersBesides("classic")) await coordinator.prepareMixedJoin("classic", profile.instanceId);
-    const checkGuard = (): void => this.lookup.checkGuard(coordinator, memberId);
+    const checkGuard = (): void => this.lookup.checkGuard(coordinator, use, memberId);
     checkGuard();
     const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);
     const start = (nowMs: number, reply: Reply<JoinResult>) => {
@@ -41,7 +42,7 @@ export class ClassicGroups implements ClassicGroupService {
 
   async sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult> {
     const coordinator = await this.lookup.ofMember(group, request.memberId);
-    const checkGuard = (): void => this.lookup.checkGuard(coordinator, request.memberId);
+    const checkGuard = (): void => this.lookup.checkGuard(coordinator, CONSUME, request.memberId);
     return coordinator.withoutTimeout(request, () =>
       awaitReply<SyncResult>(checkGuard, coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply)),
     );
@@ -53,7 +54,9 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]> {
-    const coordinator = await this.lookup.find(group, undefined, leavers.length === 1 ? leavers[0]?.memberId : null);
+    // Only an operator's tool removes several members, or names one by its instance id alone.
+    const ownId = leavers.length === 1 ? leavers[0]?.memberId : undefined;
+    const coordinator = await (ownId ? this.lookup.find(group, CONSUME, undefined, ownId) : this.lookup.find(group, CHANGE_ALL));
     if (coordinator === null) return leavers.map(({ memberId }) => unknownMember(memberId));
     const leave = (leaver: Leaver, nowMs: number) => {
       try {
@@ -71,8 +74,8 @@ export class ClassicGroups implements ClassicGroupService {
 
   async commit(group: string, changes: OffsetChanges, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
     const coordinator = await (claim.generation < 0
-      ? this.lookup.create(group, changes)
-      : this.lookup.find(group, changes, claim.memberId));
+      ? this.lookup.create(group, this.lookup.changeOf(changes.offsets.map(([streamId]) => streamId)), changes)
+      : this.lookup.find(group, CONSUME, changes, claim.memberId));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     return coordinator.respond((nowMs) => {
       if (claim.generation < 0) coordinator.checkNoMembers("http");
@@ -84,7 +87,7 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async offsets(group: string, streamIds: readonly number[] | null, onApplied?: OnApplied): Promise<ReadonlyMap<number, CommittedOffset>> {
-    const coordinator = await this.lookup.find(group);
+    const coordinator = await this.lookup.find(group, CONSUME);
     if (coordinator === null) return new Map();
     return coordinator.respond(() => committedOffsets(coordinator, streamIds), onApplied);
   }
@@ -94,7 +97,7 @@ export class ClassicGroups implements ClassicGroupService {
     streamIds: readonly number[] | null,
     onApplied?: OnApplied,
   ): Promise<ReadonlyMap<number, CommittedOffset | null>> {
-    const coordinator = await this.lookup.find(group);
+    const coordinator = await this.lookup.find(group, CONSUME);
     if (coordinator === null) return new Map();
     const wanted = streamIds === null ? null : new Set(streamIds);
     return coordinator.respond(() => {
@@ -106,7 +109,7 @@ export class ClassicGroups implements ClassicGroupService {
 
   async deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>> {
     const { view } = this.deps.metadata;
-    const coordinator = await this.lookup.require(group);
+    const coordinator = await this.lookup.require(group, this.lookup.changeOf(streamIds));
     return coordinator.change(() => {
       const { members, protocolType } = summarize(coordinator);
       if (members.length > 0 && protocolType !== "consumer") throw new PicoError("conflict", "the group has members; stop them first");
@@ -125,7 +128,7 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async summary(group: string, memberId?: string): Promise<GroupSummary | null> {
-    const coordinator = await this.lookup.find(group, undefined, memberId);
+    const coordinator = await this.lookup.find(group, memberId === undefined ? DESCRIBE : CONSUME, undefined, memberId);
     return coordinator?.respond(() => summarize(coordinator)) ?? null;
   }
 }

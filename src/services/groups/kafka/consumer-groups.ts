@@ -3,8 +3,8 @@ import { PicoError } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Coordinator } from "../coordinator/coordinator.ts";
-import type { GroupLookup } from "../coordinator/lookup.ts";
-import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState, OnApplied } from "../core/group-service.ts";
+import { CONSUME, DESCRIBE, type GroupLookup } from "../coordinator/lookup.ts";
+import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState, GroupUse, OnApplied } from "../core/group-service.ts";
 import { AWAY_EPOCH, advance, awaitConfirmation, checkEpoch, identify, JOIN_EPOCH } from "../membership/member-epochs.ts";
 import { explicitNames, type Member, type Profile } from "../membership/membership.ts";
 import { matchesKeyOf, subscriptionOf } from "../membership/shared-matches.ts";
@@ -22,9 +22,10 @@ export class ConsumerGroups implements ConsumerGroupService {
     const known = isJoin ? null : await this.lookup.ofMember(group, memberId);
     const pattern = request.pattern ?? known?.membership.members.get(memberId)?.stored.kafka?.pattern ?? "";
     const matches = pattern === "" || epoch < 0 ? [] : await request.match(pattern);
-    const coordinator = known ?? (await this.lookup.create(group));
+    const use: GroupUse = isJoin ? { kind: "join", protocolType: "consumer", instanceId: request.instanceId } : CONSUME;
+    const coordinator = known ?? (await this.lookup.create(group, use));
     if (isJoin && coordinator.hasMembersBesides("consumer")) await coordinator.prepareMixedJoin("consumer", request.instanceId);
-    this.lookup.checkGuard(coordinator, memberId);
+    this.lookup.checkGuard(coordinator, use, memberId);
     return coordinator.respond((nowMs) => {
       if (epoch < 0) return leave(coordinator, request, nowMs);
       const { membership } = coordinator;
@@ -40,7 +41,7 @@ export class ConsumerGroups implements ConsumerGroupService {
   }
 
   async describe(group: string): Promise<ConsumerGroup> {
-    const coordinator = await this.lookup.require(group);
+    const coordinator = await this.lookup.require(group, DESCRIBE);
     return coordinator.respond(() => {
       const { protocol, membership } = coordinator;
       if (protocol !== "consumer") throw new PicoError("not_found", `group ${JSON.stringify(group)} does not use the consumer protocol`);

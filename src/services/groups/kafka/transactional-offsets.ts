@@ -7,7 +7,7 @@
 import { PicoError } from "../../../lib/errors.ts";
 import { TRANSACTION_STATE } from "../../streams/sessions/transaction-rule.ts";
 import type { ClassicClaim } from "../classic/protocol.ts";
-import type { GroupLookup } from "../coordinator/lookup.ts";
+import { CHANGE_ALL, CONSUME, type GroupLookup } from "../coordinator/lookup.ts";
 import {
   groupOfStream,
   groupStreamName,
@@ -31,7 +31,9 @@ export class TransactionalOffsets implements TransactionalOffsetService {
   constructor(private readonly lookup: GroupLookup) {}
 
   async stage(group: string, { enlist, ...commit }: StagedOffsets, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
-    const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group, undefined, claim.memberId));
+    const coordinator = await (claim.generation < 0
+      ? this.lookup.create(group, this.lookup.changeOf(commit.offsets.map(([streamId]) => streamId)))
+      : this.lookup.find(group, CONSUME, undefined, claim.memberId));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     using watch = coordinator.pending.watch(commit.producerId);
     const number = await enlist();
@@ -48,7 +50,7 @@ export class TransactionalOffsets implements TransactionalOffsetService {
 
   /** Resolves once the transaction has durably ended in the group. A repeated or older marker changes nothing. */
   async end(group: string, { producerId, number, isCommit }: GroupMarker): Promise<void> {
-    const coordinator = await this.lookup.require(group);
+    const coordinator = await this.lookup.require(group, CHANGE_ALL);
     await coordinator.respond(() => {
       coordinator.pending.noteMarker(producerId, number);
       const pending = coordinator.pending.of(producerId);

@@ -1,7 +1,7 @@
 /**
  * A group's *former names* are the streams and topics that its members have subscribed to, each with the time at which the last such
  * member left. Two cron jobs may share a group id and read one topic each. Until they have committed, only these names tell a queue
- * to keep the records of both topics. They are not among the group's streams in its description, its listing or the check of a token.
+ * to keep the records of both topics. They are not among the group's streams in its description or its listing.
  *
  * Changes are stored with the group's next record, and so cost no write.
  */
@@ -25,6 +25,10 @@ export class FormerNames {
     const times = new Map(this.#leftAtMs);
     for (const name of this.#subscribed) times.set(name, nowMs);
     return times;
+  }
+
+  has(name: string): boolean {
+    return this.#leftAtMs.has(name);
   }
 
   apply({ formerNames = [] }: GroupRecord): void {

@@ -6,7 +6,7 @@
  *   those whose own name it covers, such as `/emails` for the queue `emails`. It may still send to any queue, and follow what it has sent.
  * - A token that sets a queue up must also be allowed to do whatever the queue will do on its behalf, such as trim the source.
  */
-import { type Matcher, matchesAllStartingWith } from "../../../domain/auth/matcher.ts";
+import { type Matcher, matchesAllStartingWith, textOf } from "../../../domain/auth/matcher.ts";
 import type { Permission } from "../../../domain/auth/scope.ts";
 import type { PicoError } from "../../../lib/errors.ts";
 import { defaultDeadLetters, defaultSource, type QueueSettings } from "../../../wire/queue-settings.ts";
@@ -45,6 +45,9 @@ export interface OutputRights {
   /** Completes "cannot …" in a refusal. */
   readonly purpose: string;
 }
+
+export const READ_OUTPUT: OutputRights = { permissions: ["view"], purpose: "read the output of a job" };
+const COPY_RESULTS: OutputRights = { permissions: ["view"], purpose: "have the results of jobs copied to finishedJobs" };
 
 /**
  * Throws unless the token has the permissions for the action on some stream:
@@ -253,12 +256,27 @@ export class QueueAccess {
   #checkFinishedJobs(source: string, target: string, hasTarget: boolean): void {
     const { grant } = this;
     if (grant === null) return;
-    const purpose = "have the results of jobs copied to finishedJobs";
+    const { purpose } = COPY_RESULTS;
     const outputs = { prefix: outputDirectory(source) };
     // If the token covers neither, one refusal names both.
     grant.requireAll([], [outputs, { exact: target }], purpose);
     grant.requireAll(permissionsToFill(hasTarget), [{ exact: target }], purpose);
-    grant.requireAll(["view"], [outputs], purpose);
+    this.checkCopyOfResults(source);
+  }
+
+  /** The part of the check for `finishedJobs` that does not depend on the stream which it names. */
+  checkCopyOfResults(source: string): void {
+    this.grant?.requireAll(COPY_RESULTS.permissions, [{ prefix: outputDirectory(source) }], COPY_RESULTS.purpose);
+  }
+
+  /** Throws if `checkOutputs` would for the output of every job. */
+  checkSomeOutput(source: string, { permissions, purpose }: OutputRights): void {
+    const { grant } = this;
+    if (grant === null) return;
+    const directory = outputDirectory(source);
+    const isAllowedOnSome = (permission: Permission): boolean =>
+      grant.streamsAllowing(permission).some((matcher) => textOf(matcher).startsWith(directory));
+    if (!permissions.every(isAllowedOnSome)) grant.requireAll(permissions, [{ prefix: directory }], purpose);
   }
 }
 

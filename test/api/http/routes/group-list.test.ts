@@ -46,8 +46,8 @@ async function list(token: string, query = ""): Promise<string[]> {
 }
 
 test.each<[string, Matcher[], string[]]>([
-  ["a prefix", [{ prefix: "/acme/" }], ["/acme/own", "billing", "shipping"]],
-  ["exact names", [{ exact: "/acme/orders" }, { exact: "/other/own" }], ["/other/own", "billing"]],
+  ["a prefix", [{ prefix: "/acme/" }], ["/acme/own", "/acme/taken", "audit", "billing", "shipping"]],
+  ["exact names", [{ exact: "/acme/orders" }, { exact: "/other/own" }], ["/other/own", "audit", "billing", "shipping"]],
   ["two prefixes", [{ prefix: "/acme/" }, { prefix: "/other/" }], Object.keys(GROUPS)],
   ["other streams", [{ prefix: "/third/" }], []],
 ])("a token for %s lists exactly the groups that it may describe", async (_, streams, expected) => {
@@ -73,5 +73,5 @@ test("a group whose streams are all gone is listed only to a token that covers i
 
 test("a token with an automatic prefix lists only the groups under it", async () => {
   const token = await issue(node, { ...READ_WRITE, streams: [{ prefix: "/acme/" }], autoPrefixStreams: true });
-  expect([await list(token), await list(token, "&order=use")]).toEqual([["own"], ["own"]]);
+  expect([await list(token), (await list(token, "&order=use")).sort()]).toEqual(Array(2).fill(["own", "taken"]));
 });

@@ -1,9 +1,9 @@
 /** Tokens and Kafka groups. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { decodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
+import { decodeConsumerMessage, encodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { AUTH, issue, ok, ROOT } from "../../../services/auth/secure-cluster.ts";
+import { AUTH, issue, ok, ROOT, statusOf } from "../../../services/auth/secure-cluster.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import { ConsumerClient, settle } from "./consumer-client.ts";
 import { errorName, GroupClient, subscriptionTo } from "./group-client.ts";
@@ -181,12 +181,76 @@ describe("a group with an old offset in a topic that the token does not cover", 
     expect([await consumer.enter(), consumer.partitions]).toEqual(["NONE", [0, 1]]);
   });
 
-  test("is open to a token that covers none of its topics only if that names it exactly", async () => {
-    await commitIn("moved", "other.orders");
-    const joinWith = async (scope: ScopeInput) => (await (await clientWith(scope, "moved", "acme.orders")).join()).error;
-    expect(await joinWith(under("/acme/"))).toBe(DENIED);
-    expect(await joinWith({ ...under("/acme/"), consumerGroups: [{ startsWith: "m" }] })).toBe(DENIED);
-    expect(await joinWith({ ...under("/acme/"), consumerGroups: [{ exact: "moved" }] })).toBe("NONE");
+  test("serves a token that covers none of its topics, with both protocols", async () => {
+    for (const group of ["moved", "moved-consumer"]) await commitIn(group, "other.orders");
+    const member = await (await clientWith(under("/acme/"), "moved", "acme.orders")).start();
+    expect([await member.commit({ 0: 2 }), await member.offsets()]).toEqual(["NONE", "acme.orders/0=2:"]);
+    const consumer = await consumerOf(under("/acme/"), "moved-consumer");
+    expect([await consumer.enter(), consumer.partitions]).toEqual(["NONE", [0, 1]]);
+  });
+
+  test("serves such a token without a join too", async () => {
+    await commitIn("moved-assigned", "other.orders");
+    const client = await clientWith(under("/acme/"), "moved-assigned", "acme.orders");
+    expect([await client.offsets([0]), await client.commit({ 0: 1 }), await client.commit({ 0: 2 })]).toEqual([
+      "acme.orders/0=-1:",
+      "NONE",
+      "NONE",
+    ]);
+  });
+
+  test("lets only a member move the offsets in the token's own topic", async () => {
+    await commitIn("stopped", ...BOTH);
+    const client = await clientWith(under("/acme/"), "stopped", "acme.orders");
+    expect([await client.commit({ 0: 2 }), await client.deleteOffset(0), await client.offsets()]).toEqual([
+      DENIED,
+      DENIED,
+      "acme.orders/0=1:",
+    ]);
+  });
+
+  test("does not let the token fill a stopped Kafka group with members that Kafka's cannot join", async () => {
+    await commitIn("kafka-only", ...BOTH);
+    const token = await issue(node.http, { ...under("/acme/"), ops: ["read"], audiences: ["pico"] }, "http-reader");
+    const request = { method: "POST", body: { subscription: ["/acme/orders"] } };
+    expect(await statusOf(token, `${node.http.pico}/_groups/kafka-only/members`, request)).toBe(403);
+    const client = await clientWith(under("/acme/"), "kafka-only", "acme.orders");
+    expect((await client.join({ protocolType: "connect" })).error).toBe(DENIED);
+  });
+
+  test("tells a member that it has been removed, so that it joins again", async () => {
+    await commitIn("removed", ...BOTH);
+    const member = await (await clientWith(under("/acme/"), "removed", "acme.orders")).start();
+    const { memberId, generationId } = member;
+    await member.leave();
+    Object.assign(member, { memberId, generationId });
+    expect([await member.heartbeat(), await member.commit({ 0: 2 })]).toEqual(Array(2).fill("UNKNOWN_MEMBER_ID"));
+  });
+});
+
+describe("a classic leader whose token does not cover another member's topic", () => {
+  const partitionsIn = ({ assignment }: { readonly assignment: Uint8Array }) =>
+    assignment.length === 0 ? [] : decodeConsumerMessage("ConsumerProtocolAssignment", assignment).assignedPartitions;
+  const clientOf = (tenant: string, group: string) =>
+    clientWith({ ...under(`/${tenant}/`), consumerGroups: [{ exact: group }] }, group, `${tenant}.orders`);
+
+  /** Returns the partitions of the leader, and then those of a second member that joins with this metadata. */
+  async function rebalance(group: string, metadata: Uint8Array) {
+    const leader = await (await clientOf("acme", group)).start();
+    const other = await clientOf("other", group);
+    const joining = other.join({ protocols: [{ name: "range", metadata }] });
+    await leader.awaitHeartbeat("REBALANCE_IN_PROGRESS");
+    expect([(await leader.join()).leader, (await joining).error]).toEqual([leader.memberId, "NONE"]);
+    return [await leader.sync([[leader, [0, 1]]]), await other.sync()].map(partitionsIn);
+  }
+
+  test.each([[[]], [[1]]])("leaves that topic to the coordinator, if the member holds the partitions %j", async (partitions) => {
+    const ownedPartitions = [{ topic: "other.orders", partitions }];
+    const metadata = encodeConsumerMessage("ConsumerProtocolSubscription", 1, { topics: ["other.orders"], ownedPartitions });
+    expect(await rebalance(`disjoint-${partitions.length}`, metadata)).toMatchObject([
+      [{ topic: "acme.orders", partitions: [0, 1] }],
+      [{ topic: "other.orders", partitions: [0, 1] }],
+    ]);
   });
 });
 
@@ -219,13 +283,45 @@ describe("a member that adds a topic", () => {
     expect((await narrow.sync([[narrow, [0]]])).error).toBe("NONE");
   });
 
-  test("keeps new members without that topic out, unless their token names the group", async () => {
+  test("keeps new members without that topic out if it has read it from the start, unless their token names the group", async () => {
     const wide = await consumerOf(under("/"), "added-first");
     await wide.enter({ subscribedTopicNames: BOTH });
     const stranger = await consumerOf(under("/acme/"), "added-first");
     expect([await stranger.enter(), await stranger.commit({ 0: 1 }), await stranger.deleteOffset(0)]).toEqual(Array(3).fill(DENIED));
     const named = await consumerOf({ ...under("/acme/"), consumerGroups: [{ exact: "added-first" }] }, "added-first");
     expect(await named.enter()).toBe("NONE");
+  });
+
+  test("lets a member without that topic restart, with the consumer protocol", async () => {
+    const [narrow, wide] = [await consumerOf(under("/acme/"), "restart"), await consumerOf(under("/"), "restart")];
+    expect([await narrow.enter(), await wide.enter()]).toEqual(["NONE", "NONE"]);
+    await settle(narrow, wide);
+    await wide.beat({ subscribedTopicNames: BOTH });
+    await narrow.beat({ memberEpoch: -1 });
+    const restarted = await consumerOf(under("/acme/"), "restart");
+    expect([await restarted.commit({ 0: 1 }), await restarted.enter()]).toEqual([DENIED, "NONE"]);
+  });
+
+  test("lets a member without that topic restart, with the classic protocol", async () => {
+    await (await (await clientWith(under("/acme/"), "restart-classic", "acme.orders")).start()).leave();
+    const wide = await clientWith(under("/"), "restart-classic", "acme.orders");
+    await wide.join(offering(...BOTH));
+    await wide.sync([[wide, [0, 1]]]);
+    const joining = (await clientWith(under("/acme/"), "restart-classic", "acme.orders")).join();
+    await wide.awaitHeartbeat("REBALANCE_IN_PROGRESS");
+    expect([(await wide.join(offering(...BOTH))).error, (await joining).error]).toEqual(["NONE", "NONE"]);
+  });
+
+  test("cannot be replaced through its instance id by a token without that topic", async () => {
+    const wide = await clientWith(under("/"), "added-static", "acme.orders");
+    const narrow = await clientWith(under("/acme/"), "added-static", "acme.orders");
+    await wide.start();
+    await wide.leave();
+    wide.memberId = "";
+    for (const client of [wide, narrow]) client.groupInstanceId = "first";
+    await wide.join(offering(...BOTH));
+    await wide.sync([[wide, [0, 1]]]);
+    expect([(await narrow.join()).error, await wide.heartbeat()]).toEqual([DENIED, "NONE"]);
   });
 
   test("does not end the others with the consumer protocol", async () => {

@@ -53,7 +53,7 @@ test("a worker that covers only the source downloads the payload of a redriven m
   expect(await statusOf(worker, url)).toBe(403);
 });
 
-test("a description names its slowest reader only to a token that may list that reader", async () => {
+test("a description names its slowest reader only to a token that may view all of that reader", async () => {
   const [sender, worker] = [await tokenWith(["append"]), await tokenWith(["read"])];
   const offsets = { "/own/jobs": { position: 0 } };
   await ok(ROOT, `${node.pico}/_groups/ours/offsets`, { method: "PUT", body: { offsets } });

@@ -1,8 +1,8 @@
-/** Shows the reader that keeps a queue from trimming. It may be another tenant's, so a token learns its name only if it could list it. */
+/** Shows the reader that keeps a queue from trimming. It may be another tenant's, so only a token that covers all of it gets its name. */
 import { isPicoError } from "../../../../lib/errors.ts";
 import { type Grant, mayViewConsumersUnder } from "../../../../services/auth/grant.ts";
-import type { GroupService } from "../../../../services/groups/core/group-service.ts";
-import { GroupAccess } from "../../../../services/groups/group-access.ts";
+import type { GroupFilter, GroupService } from "../../../../services/groups/core/group-service.ts";
+import { GroupAccess, mayViewWholeGroup } from "../../../../services/groups/group-access.ts";
 import type { SlowestReader } from "../../../../services/queues/definitions/queue-service.ts";
 import type { ReaderName } from "../../../../services/readers/reader.ts";
 import type { Document } from "../../../../wire/schemas/parts.ts";
@@ -24,14 +24,17 @@ export async function readerNameDocument(
   reader: ReaderName,
 ): Promise<Pick<Document<typeof QueueReader>, "kind" | "name" | "root">> {
   const { kind, name } = reader;
-  if (grant !== null && !(await mayList(groups, grant, reader))) return { kind, name: null };
+  if (grant !== null && !(await mayName(groups, grant, reader))) return { kind, name: null };
   return kind === "group" ? { kind, name: new GroupAccess(grant).listedName(name) } : { kind, name, root: reader.root };
 }
 
-async function mayList(groups: GroupService, grant: Grant, reader: ReaderName): Promise<boolean> {
+async function mayName(groups: GroupService, grant: Grant, reader: ReaderName): Promise<boolean> {
   if (reader.kind === "subscription") return mayViewConsumersUnder(grant, `${reader.root}/`);
+  if (mayViewConsumersUnder(grant, "/")) return true;
   try {
-    const page = await groups.list(new GroupAccess(grant).listFilter(reader.name), null, 1);
+    // The group reads the source, so that alone does not make it one of the token's groups.
+    const filter: GroupFilter = { prefix: reader.name, accepts: (group, streams) => mayViewWholeGroup(grant, group, streams) };
+    const page = await groups.list(filter, null, 1);
     return page.groups[0] === reader.name;
   } catch (error) {
     // A purge asks after it has taken effect, and would be repeated if it failed now.
