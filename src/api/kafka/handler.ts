@@ -75,7 +75,7 @@ export interface KafkaContext extends FailureReporter {
   readonly enlist: (request: EnlistRequest, call: Pick<Call, "grant" | "signal">) => Promise<number>;
   readonly topics: TopicService;
   readonly groups: GroupService;
-  readonly queues: Pick<QueueService, "authorizedBy" | "checkStreamCreation" | "revealOutput" | "outputs">;
+  readonly queues: Pick<QueueService, "authorizedBy" | "checkStreamCreation" | "givenRetentionOptions" | "revealOutput" | "outputs">;
   readonly files: FileService;
   readonly transactions: Transactions;
   readonly partitions: Partitions;

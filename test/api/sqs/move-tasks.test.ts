@@ -132,7 +132,7 @@ test.each(["/jobs", "/failed"])("a move task makes no copy of a message that is 
   expect(bodiesOf(await queue.receive())).toEqual(["other"]);
 });
 
-test("a move task runs its messages from their letters if a group reads their queue's stream", async () => {
+test("a move task keeps its messages out of a stream that a group reads, and they outlast their letters", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, WITH_DEAD_LETTER_QUEUE);
   const failed = await createSibling(queue, "failed");
@@ -159,6 +159,8 @@ test("a move task runs its messages from their letters if a group reads their qu
     return (await latest()).Status !== "RUNNING";
   });
   expect(await latest()).toMatchObject({ Status: "COMPLETED", ApproximateNumberOfMessagesMoved: 2 });
-  expect([await queue.refsReceived(), await failed.receive()]).toEqual([refs, []]);
+  expect(await failed.receive()).toEqual([]);
+  await queue.node.core.cluster.trim(metadata.view.streamByName("/failed")?.streamId ?? 0, 2);
+  expect(await queue.refsReceived()).toEqual(refs);
   expect(bodiesOf(await queue.node.records("/jobs"))).toEqual(["a", "b"]);
 });

@@ -139,22 +139,25 @@ async function serveConfig(call: ConfigCall): Promise<Response> {
   const { protocol, context, exchange, params } = call;
   const isTopic = findTopic(context, exchange, params.name) !== null;
   const change = await readChange(call, params.name);
-  if (isTopic) return reviewed(call, change, () => serveTopicConfig(call, params.name, change));
+  if (isTopic) return reviewed(call, change, (allowed) => serveTopicConfig(call, params.name, allowed));
   exchange.gate = context.gate ?? null;
-  return protocol.routing.route(exchange, params.name, () => reviewed(call, change, () => serveStreamConfig(call, params.name, change)));
+  return protocol.routing.route(exchange, params.name, () =>
+    reviewed(call, change, (allowed) => serveStreamConfig(call, params.name, allowed)),
+  );
 }
 
 /** Serves the request unless the protection, or the token's lack of the right to end it, forbids the change. */
 async function reviewed(
   { context, exchange, params, audit }: ConfigCall,
   change: ConfigChange,
-  serve: () => Promise<Response>,
+  serve: (change: ConfigChange) => Promise<Response>,
 ): Promise<Response> {
-  if (exchange.method !== "PATCH") return serve();
+  if (exchange.method !== "PATCH") return serve(change);
   const effects = await context.topics.reviewChange(params.name, change);
   exchange.grant?.requireAll(permissionsForChange(effects), [{ exact: params.name }]);
   if (change.files.format) await context.queues.authorizedBy(exchange.grant).requireErrorsOf(params.name, "export");
-  return audit(actsOfChange(params.name, effects), serve);
+  const given = context.queues.givenRetentionOptions(params.name, change.retention, change.retention.ms !== undefined);
+  return audit(actsOfChange(params.name, effects), () => serve({ ...change, options: { ...change.options, ...given } }));
 }
 
 async function serveStreamConfig(call: ConfigCall, name: string, change: ConfigChange): Promise<Response> {

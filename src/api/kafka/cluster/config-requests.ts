@@ -46,7 +46,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
   }
 
   async function alter(
-    resource: Resource,
+    resource: Resource & { readonly configs: readonly { readonly name: string; readonly value: string | null }[] },
     { grant, audit }: { readonly grant: Grant | null; readonly audit: Audit },
     isDryRun: boolean,
     read: (current: Partial<StoredSections>) => Record<string, SettingValue>,
@@ -69,7 +69,9 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     if (isDryRun) return {};
     // First, so that a shorter retention removes no record that the table needs.
     if (table !== null) await admin.configureTable(topic.name, table);
-    const options = { ...change.options, ...inertOptionsOf(values) };
+    const statesAge = resource.configs.some(({ name, value }) => name === "retention.ms" && value !== null);
+    const given = context.queues.givenRetentionOptions(topic.name, change.retention, statesAge);
+    const options = { ...change.options, ...inertOptionsOf(values), ...given };
     await audit(actsOfChange(topic.name, effects), () => admin.configure(topic, { ...change, options }));
     return {};
   }

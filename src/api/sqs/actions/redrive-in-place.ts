@@ -13,7 +13,7 @@ import { rideOutOutage } from "../outage.ts";
 const CONCURRENT_LOOKUPS_MAX = 16;
 
 /**
- * If others read the destination's source, this runs the messages that have died in that queue again from their dead letters. It returns
+ * If others read the destination's source, this runs the messages that have died in that queue again, as a retry does. It returns
  * the messages that still need a copy. `destination` is a stored name.
  */
 export async function redriveInPlace(call: Call, destination: string, messages: readonly LeasedJob[]): Promise<readonly LeasedJob[]> {

@@ -9,6 +9,7 @@
  * - Before a queue trims or deletes the stream, it asks the queues that append to it what they still need (`findNeededDeadLetters`).
  */
 import { unavailable } from "../../../lib/errors.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import { DEAD_LETTER_QUEUE_LABEL, defaultSource, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { OtherQueues, QueueContext, StreamOffsets } from "../core/context.ts";
@@ -40,7 +41,8 @@ export async function findDeadLetterQueue(context: QueueContext, queues: OtherQu
   const readers = queuesOf(view, deadLetters);
   const allowsMoves = trimsSource(context) && queuesOf(view, source).length <= 1;
   const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
-  if (named !== undefined) return { id: named.streamId, allowsMoves };
+  // Until all nodes are upgraded, only a move takes a job out of reach of the retention that SQS gives every dead-letter queue.
+  if (named !== undefined) return { id: named.streamId, allowsMoves: allowsMoves || !supports(view, "sharedSources") };
   for (const { streamId } of readers) {
     const info = (await queues.info(streamId, []))?.result;
     // A retention on the dead letters must not take the role away, or those that the reader has finished would be redriven.

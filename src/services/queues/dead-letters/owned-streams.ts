@@ -2,7 +2,7 @@
  * Tells which streams belong to a queue, and so are deleted with it. The name is not enough to tell: someone else may have created a
  * stream of that name, and another queue may send its dead letters to it.
  */
-import { unavailable } from "../../../lib/errors.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { defaultDeadLetters, defaultSource } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { OtherQueues, QueueContext } from "../core/context.ts";
@@ -27,15 +27,18 @@ export async function ownsDeadLetters(context: QueueContext): Promise<boolean> {
 }
 
 /**
- * Returns the streams that are deleted with the queue, with the source last. A source that the queue has named stays if others read it.
+ * Returns the streams that are deleted with the queue, with the source last. A source that the queue has named stays if others read it,
+ * or if it has been given a retention.
  *
- * One that has the queue's own name stays only for another queue. If it stayed for a group, the next queue of that name would run its
- * jobs again. The caller must refuse the delete instead, while a reader is behind.
+ * One that has the queue's own name stays only for another queue. If it stayed for a group or a retention, the next queue of that name
+ * would run its jobs again. The caller must refuse the delete instead, while a reader is behind or the retention keeps records.
  */
 export async function ownedStreams(context: QueueContext, { queues, readers }: OwnedStreamsDeps): Promise<string[]> {
   const { view, state, queue } = context;
   const { source, deadLetters } = state.config.settings;
-  if (!trimsSource(context) || !hasCreatedSource(context) || queuesOf(view, source).length > 1) return [];
+  const hasOwnName = source === defaultSource(queue);
+  const isTrimmed = hasOwnName ? state.config.settings.trim : trimsSource(context);
+  if (!isTrimmed || !hasCreatedSource(context) || queuesOf(view, source).length > 1) return [];
   // This queue may be a dead-letter queue, whose source holds another queue's dead letters. The source must stay while that queue needs
   // them, as it does to deliver redriven jobs.
   if ((await findNeededDeadLetters(context, queues, source)).length > 0) return [];
@@ -44,7 +47,19 @@ export async function ownedStreams(context: QueueContext, { queues, readers }: O
     if (isRead !== "unknown") return isRead;
     throw unavailable(`cannot ask all groups and subscriptions whether they read ${name}; try again, or pass keepSource (--keep-source)`);
   };
-  if ((await isShared(source)) && source !== defaultSource(queue)) return [];
+  if ((await isShared(source)) && !hasOwnName) return [];
   const deletesDeadLetters = trimsDeadLetters(context) && (await ownsDeadLetters(context)) && !(await isShared(deadLetters));
   return (deletesDeadLetters ? [deadLetters, source] : [source]).filter((name) => streamsOf(view, name).length > 0);
+}
+
+/** Throws `conflict` if a retention keeps records in the source, which is about to be deleted with the queue. */
+export async function checkNoRetainedRecords(context: QueueContext): Promise<void> {
+  if (trimsSource(context)) return;
+  const { source } = context.state.config.settings;
+  const tails = await context.cluster.requireTails(source);
+  if (streamsOf(context.view, source).every(({ streamId, startOffset }) => (tails.get(streamId) ?? 0) <= startOffset)) return;
+  const problem = `the retention of ${source} keeps its records, which would be deleted with the queue`;
+  const toDelete = `to delete them, first set trim (pico queue set ${context.queue} --trim on)`;
+  const toKeep = "to keep them, pass keepSource (--keep-source), and a new queue of this name will run them all again";
+  throw new PicoError("conflict", `${problem}; ${toDelete}; ${toKeep}`);
 }

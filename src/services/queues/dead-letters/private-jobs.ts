@@ -4,10 +4,13 @@
  * 1. Its record is appended. It then lies beyond the cursor of a stream that the queue lists no dead letters from, so no client sees it.
  * 2. It is started: one write of the state gives it an entry, and moves the cursor past it.
  *
+ * A redrive out of a dead-letter queue stores copies of dead letters in the same way. Their jobs keep their references.
+ *
  * A record whose second step never comes is passed over once no job is between the two, and is then trimmed.
  */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
-import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { assert } from "../../../lib/assert.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { Effects } from "../../coordination/tracked-change.ts";
@@ -18,10 +21,13 @@ import { type DeadLetterSender, jobIdOf } from "../definitions/record-headers.ts
 import { digestOf, originOfId, UNENDED } from "../state/deduplication/job-ids.ts";
 import type { Position } from "../state/entries/entry.ts";
 
-/** A private job whose record is stored. */
-export interface PrivateJob extends Position {
-  readonly origin: JobOrigin;
+export interface PrivateRecord extends Position {
   readonly record: StoredRecord;
+}
+
+/** A private job whose record is stored. */
+export interface PrivateJob extends PrivateRecord {
+  readonly origin: JobOrigin;
 }
 
 /** Creates the queue's stream of private jobs if it has none, and returns its id and its tail. */
@@ -61,13 +67,42 @@ export class PrivateJobs {
    * Appends the job that `recordFor` makes, and passes it to `commit`, which calls `start`
    * if the job is to run.
    */
-  async add(recordFor: (origin: JobOrigin) => NewRecord, commit: (job: PrivateJob) => Promise<void>): Promise<JobOrigin> {
-    this.#pendingCount += 1;
-    this.#begunCount += 1;
-    try {
+  add(recordFor: (origin: JobOrigin) => NewRecord, commit: (job: PrivateJob) => Promise<void>): Promise<JobOrigin> {
+    return this.#whilePending(async () => {
       const job = await this.#append(recordFor);
       await commit(job);
       return job.origin;
+    });
+  }
+
+  /**
+   * Appends copies of dead letters, which must fit into one append. It passes them to `commit` by the offsets of their originals, and
+   * leaves out any that an erasure has removed since.
+   */
+  addCopies(letters: readonly StoredRecord[], commit: (copies: ReadonlyMap<number, PrivateRecord>) => Promise<void>): Promise<void> {
+    const { cluster, records, ledger, queueId } = this.context;
+    this.#requireRoom();
+    return this.#whilePending(async () => {
+      const { streamId } = await openPrivateStream(cluster, queueId);
+      ledger.keepTrackOf(streamId);
+      const name = privateStreamName(queueId);
+      const sent = await cluster.appendCopies(name, name, letters.map(toCopy), null).catch(throwAsNotStored);
+      const found = await records.loadForEntries(letters.map((_, at) => ({ streamId, offset: sent.offset + at })));
+      const copies = new Map<number, PrivateRecord>();
+      for (const [{ offset }, record] of found) {
+        if (record instanceof PicoError) throw record;
+        const letter = letters[offset - sent.offset];
+        if (record !== "missing" && letter !== undefined) copies.set(letter.offset, { streamId, offset, record });
+      }
+      await commit(copies);
+    });
+  }
+
+  async #whilePending<Result>(run: () => Promise<Result>): Promise<Result> {
+    this.#pendingCount += 1;
+    this.#begunCount += 1;
+    try {
+      return await run();
     } finally {
       this.#pendingCount -= 1;
       this.passOverLeftovers();
@@ -78,9 +113,7 @@ export class PrivateJobs {
   async send(record: NewRecord, effects: Effects): Promise<JobOrigin> {
     const earlier = this.#findOriginal(record);
     if (earlier !== null) return earlier;
-    // Unlike a job in the source, this one takes memory at once.
-    const stall = this.intake.stall;
-    if (stall !== null) throw unavailable(`the queue has no room for the job: ${stall}`);
+    this.#requireRoom();
     let original: JobOrigin | null = null;
     const added = await this.add(
       () => record,
@@ -94,6 +127,12 @@ export class PrivateJobs {
       },
     );
     return original ?? added;
+  }
+
+  /** Unlike a job in the source, a private one takes memory at once. */
+  #requireRoom(): void {
+    const stall = this.intake.stall;
+    if (stall !== null) throw unavailable(`the queue has no room for the job: ${stall}`);
   }
 
   #findOriginal(record: NewRecord): JobOrigin | null {
@@ -118,8 +157,7 @@ export class PrivateJobs {
       if (record === null) throw unavailable("the new job has been erased");
       return { streamId, offset, origin, record };
     } catch (error) {
-      // Whatever has become of the append, the job will not run, and the request can be repeated.
-      throw isPicoError(error, "unknown_outcome") ? unavailable(`the new job was not stored: ${error.message}`) : error;
+      return throwAsNotStored(error);
     }
   }
 
@@ -129,9 +167,18 @@ export class PrivateJobs {
   }
 
   /** Makes the job ready. The caller must store the change. */
-  start({ streamId, offset, record }: PrivateJob): void {
+  start({ streamId, offset, record }: PrivateRecord): void {
     this.context.ledger.remove(streamId, [offset]);
     this.intake.ingestNow(streamId, record);
+  }
+
+  /** Like `start`, for the copy of the dead letter at `copiedFrom`. */
+  startCopy(copy: PrivateRecord, copiedFrom: Position): void {
+    const { entries } = this.context.state;
+    this.start(copy);
+    const entry = entries.find(copy.streamId, copy.offset);
+    assert(entry !== undefined, "a private job has an entry from its start");
+    entries.changeTraits(entry, { copiedFrom });
   }
 
   /** Moves the cursor past the records that a failure or a crash has left without a job. It works in the background. */
@@ -151,4 +198,13 @@ export class PrivateJobs {
     state.stepCleanups.requestSweep(nowMs());
     await store();
   }
+}
+
+function toCopy({ key, headers, body, eventTimeMs, isReference }: StoredRecord): NewRecord {
+  return { key, headers, body, eventTimeMs, ...(isReference === true && { isReference }) };
+}
+
+/** Whatever has become of a failed append, its jobs will not run, and the request can be repeated. */
+function throwAsNotStored(error: unknown): never {
+  throw isPicoError(error, "unknown_outcome") ? unavailable(`the new job was not stored: ${error.message}`) : error;
 }

@@ -20,6 +20,7 @@ import { DeadLetterMover } from "./mover.ts";
 import { PrivateJobs } from "./private-jobs.ts";
 import { DeadLetterReader } from "./reader.ts";
 import { DeadLetterActions, type FindSkipped } from "./redrive-and-purge.ts";
+import { SingleRedrives } from "./single-redrives.ts";
 import { DeadLetterStreamOptions } from "./stream-options.ts";
 
 interface DeadLettersDeps {
@@ -36,8 +37,9 @@ export function openDeadLetters(context: QueueContext, { metadata, queues, reade
   const appender = new DeadLetterAppender(context, streamOptions, log);
   const reader = new DeadLetterReader(context, queues);
   const mover = new DeadLetterMover(context, queues);
-  const actions = new DeadLetterActions(context, { appender, mover, reader, streamOptions, queues, readers, intake });
   const privateJobs = new PrivateJobs(context, intake);
+  const singleRedrives = new SingleRedrives(context, { metadata, intake, privateJobs });
+  const actions = new DeadLetterActions(context, { appender, mover, reader, streamOptions, queues, readers, intake, singleRedrives });
   return { context, intake, readers, appender, mover, reader, streamOptions, actions, privateJobs };
 }
 

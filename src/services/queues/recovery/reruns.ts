@@ -116,6 +116,8 @@ export class Reruns {
     await streams.withLock(stream, async () => {
       // The job may have changed during the wait for the lock.
       const dead = await this.#findDead(origin);
+      // A node of release 0.11.0 runs a private job, but does not erase it. No erasure applies to a job without a key.
+      if (dead.record.key !== null) requireFeature(this.context.view, "keyedReruns");
       const { offsets, hasOpenCall, compensation } = await this.#plan(dead, request.from, { ...request, hasEdit: request.edit !== null });
       if (compensation !== null && request.isForced !== true) throw refusalOf(compensation);
       const toRecord = (replacement: JobOrigin): NewRecord => toReplacement(dead.job.record, replacement, request.edit);

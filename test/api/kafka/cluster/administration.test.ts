@@ -43,6 +43,17 @@ test("a topic with the name of a queue is refused with an error that application
   await ok(null, url, { method: "DELETE" });
 });
 
+test("a queue stops trimming its source after retention.ms=-1, but not after a reset of that config", async () => {
+  const url = `${node.http.pico}/_sys/queues/kept`;
+  await ok(null, url, { method: "PUT", body: {} });
+  const resource = { resourceType: TOPIC, resourceName: "kept" };
+  await client.request("AlterConfigs", 2, { resources: [{ ...resource, configs: configs({ "retention.bytes": "-1" }) }] });
+  expect(await ok(null, url)).toMatchObject({ trim: true });
+  await client.request("IncrementalAlterConfigs", 1, { resources: [{ ...resource, configs: configs({ "retention.ms": "-1" }) }] });
+  expect(await ok(null, url)).toMatchObject({ trim: false });
+  await ok(null, url, { method: "DELETE" });
+});
+
 test.each([1, 3])("a topic with %i partitions is created, changed, grown and deleted", async (numPartitions) => {
   const name = `life.${numPartitions}`;
   const resource = { resourceType: TOPIC, resourceName: name };

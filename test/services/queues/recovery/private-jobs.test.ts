@@ -1,15 +1,17 @@
 /** A job that repeats an earlier one adds no record to a source that others read. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../../src/client/index.ts";
+import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { privateStreamName, toPrivateRecord } from "../../../../src/services/queues/definitions/private-jobs.ts";
 import { queueStreamName } from "../../../../src/services/queues/definitions/queue-service.ts";
 import { headerText, textHeader } from "../../../../src/services/queues/definitions/record-headers.ts";
+import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { createSibling, ERASED, erase, NO_JOBS, OTHER, postDead, WITH_DEAD_LETTER_QUEUE } from "../erasure/erasing.ts";
 import { JobRequests } from "../job-requests.ts";
-import { bodiesOf } from "../queue-requests.ts";
+import { bodiesOf, receiptsOf } from "../queue-requests.ts";
 import { commit, TRIM_MS } from "../reader-steps.ts";
 import { deadJob, kill, rerun } from "./dead-jobs.ts";
 
@@ -100,6 +102,41 @@ describe("a rerun", () => {
   });
 });
 
+describe("beside a node of 0.11.0", () => {
+  async function createBeforeUpgrade(cluster: PayloadCluster, settings: object): Promise<JobRequests> {
+    const queue = new JobRequests(cluster, await cluster.start(1, COMMAND_VERSION - 1));
+    await queue.call("PUT", "", settings);
+    return queue;
+  }
+
+  test("a job with a key is rerun only after the upgrade, because that node would not erase it", async () => {
+    await using cluster = new PayloadCluster();
+    const old = await createBeforeUpgrade(cluster, SETTINGS);
+    const [ref = ""] = await postDead(old, ERASED);
+    expect(await old.errorOf("POST", `/messages/${ref}/rerun`, {})).toStartWith("503 a rerun of a job with a key cannot be used yet");
+    expect([privateStreamOf(old)(), await old.fates(ref)]).toEqual([null, ["dead"]]);
+    const queue = await old.restart();
+    await cluster.clock.advance(TRIM_MS);
+    expect([await rerun(queue, ref)]).toEqual(await queue.refsReceived());
+  });
+
+  test("a job without a key is rerun", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await createBeforeUpgrade(cluster, SETTINGS);
+    expect([await rerun(queue, (await deadJob(queue)).ref)]).toEqual(await queue.refsReceived());
+  });
+
+  test("a redrive out of a dead-letter queue moves its jobs into the source, as that node does", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await createBeforeUpgrade(cluster, WITH_DEAD_LETTER_QUEUE);
+    await createSibling(queue, "failed");
+    await commit(queue.node.core, 0);
+    await postDead(queue, OTHER);
+    await cluster.during(queue.call("POST", "/redrive"));
+    expect([privateStreamOf(queue)(), await tailOf(queue, "/jobs")]).toEqual([null, 2]);
+  });
+});
+
 describe("a private send", () => {
   test("runs only in its queue, and a repeat with its id returns the same job", async () => {
     await using cluster = new PayloadCluster();
@@ -147,5 +184,54 @@ describe("a redrive out of a dead-letter queue", () => {
     await cluster.during(queue.call("POST", `/messages/${refs[0]}/retry`));
     await cluster.during(queue.call("POST", "/redrive"));
     expect([await tailOf(queue, "/jobs"), await queue.refsReceived(), await failed.receive()]).toEqual([2, refs, []]);
+  });
+
+  async function createShared(cluster: PayloadCluster): Promise<{ queue: JobRequests; failed: JobRequests }> {
+    const queue = await JobRequests.create(cluster, WITH_DEAD_LETTER_QUEUE);
+    const failed = await createSibling(queue, "failed");
+    await commit(queue.node.core, 0);
+    return { queue, failed };
+  }
+
+  test("keeps its jobs when their letters expire, and through a restart and a second death", async () => {
+    await using cluster = new PayloadCluster();
+    let { queue } = await createShared(cluster);
+    const refs = await postDead(queue, OTHER, OTHER);
+    await cluster.during(queue.call("POST", `/messages/${refs[0]}/retry`));
+    await cluster.during(queue.call("POST", "/redrive"));
+    expect(await queue.fates(...refs)).toEqual(["ready", "ready"]);
+    await queue.node.core.topics.changeStream(queue.node.core.metadata.view.streamByName("/failed")?.streamId ?? 0, {
+      kind: "retention",
+      retention: { ms: 1000 },
+    });
+    await cluster.clock.advance(10 * TRIM_MS);
+    await eventually(() => queue.node.core.metadata.view.streamByName("/failed")?.startOffset === 2);
+    queue = await queue.restart();
+    const jobs = await new PicoClient({ url: queue.node.url }).queue("jobs").receive({ max: 2 });
+    expect(jobs.map(({ ref, isRedelivered }) => [ref, isRedelivered])).toEqual(refs.map((ref) => [ref, true]));
+    for (const { ref, receipt } of jobs) await kill(queue, { ref, receipt } as never);
+    expect(await queue.fates(...refs)).toEqual(["dead", "dead"]);
+  });
+
+  test("leaves its jobs within the reach of an erasure", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue } = await createShared(cluster);
+    const refs = await postDead(queue, ERASED, OTHER);
+    await cluster.during(queue.call("POST", "/redrive"));
+    await erase(queue);
+    expect([await queue.fates(...refs), bodiesOf(await queue.receive())]).toEqual([["cancelled", "ready"], ["other"]]);
+  });
+
+  test("retries any number of letters behind one that the dead-letter queue has finished", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, failed } = await createShared(cluster);
+    await postDead(queue, OTHER);
+    await failed.settle({ ack: receiptsOf(await failed.receive()) });
+    const refs = await postDead(queue, OTHER, OTHER, OTHER, OTHER);
+    using _lowLimit = spyOn(OffsetOverrides.prototype, "isFull").mockImplementation(function (this: OffsetOverrides, streamId) {
+      return (this.of(streamId)?.size ?? 0) >= 2;
+    });
+    for (const ref of refs) await cluster.during(queue.call("POST", `/messages/${ref}/retry`));
+    expect(await queue.refsReceived()).toEqual(refs);
   });
 });

@@ -32,6 +32,9 @@ async function startStage(onSecondNode: string) {
       await stage.describe();
     },
     rerun: (edit = null) => settled(jobs().rerun(ref, { from: "b", edit })),
+    addDeadLetterQueue: () => settled(node.queues.create("failed", { trim: true })),
+    redrive: () => settled(node.queues.redrive("jobs")),
+    state: async () => (await settled(jobs().find(ref))).state,
     /** These two follow the first reference. */
     latest: async () => settled(jobs().find(refOf((await settled(jobs().find(ref))).duplicateOf))),
     steps: async () => (await settled(jobs().listSteps(ref, 0))).steps.map((text) => JSON.parse(text).name),
@@ -74,6 +77,19 @@ test("a replacement is made again if the backup lacks the whole stream of privat
   expect([(await stage.latest()).state, await stage.steps(), (await stage.receive()).length]).toEqual(["ready", ["a"], 1]);
   expect(await stage.describe()).toMatchObject({ dead: 0, lost: 0 });
 });
+
+test.each([false, true])(
+  "a redriven job runs from its letter if the backup lacks its copy (whole stream: %p)",
+  async (losesPrivateStream) => {
+    using stage = await startStage("private jobs");
+    await stage.addDeadLetterQueue();
+    await stage.kill();
+    await stage.restoreAfter(stage.redrive, { losesPrivateStream });
+    expect(await stage.describe()).toMatchObject({ ready: 1, dead: 0, lost: 0 });
+    await stage.restoreAfter();
+    expect([await stage.state(), await stage.steps(), (await stage.receive()).length]).toEqual(["ready", ["a", "b"], 1]);
+  },
+);
 
 test("a replacement whose new body the backup lacks is dead, and says why", async () => {
   using stage = await startStage("private jobs");

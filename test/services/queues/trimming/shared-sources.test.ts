@@ -20,6 +20,22 @@ async function setRetention({ node }: QueueRequests, name: string, retention: ob
   await settled(node.core.topics.changeStream(streamId, { kind: "retention", retention }));
 }
 
+async function configure({ node }: QueueRequests, name: string, change: object): Promise<void> {
+  const request = { method: "PATCH", headers: { "content-type": "application/json" }, body: JSON.stringify(change) };
+  const response = await fetch(`${node.url}/_streams${name}`, request);
+  expect(response.status, await response.text()).toBe(200);
+}
+
+/** Returns "deleted", or the error. */
+async function remove({ node, cluster }: QueueRequests, { keepsSource = false } = {}): Promise<string> {
+  const deleting = node.core.queues.delete("jobs", keepsSource).then(
+    () => "deleted",
+    (error: Error) => error.message,
+  );
+  await cluster.clock.advance(1000);
+  return deleting;
+}
+
 /** Creates the queue as a node of 0.11.0 stores it, and then upgrades that node. */
 async function createInLastRelease(cluster: PayloadCluster, prepare: (queue: QueueRequests) => Promise<unknown>): Promise<QueueRequests> {
   const old = new QueueRequests(cluster, await cluster.start(1, COMMAND_VERSION - 1));
@@ -37,20 +53,43 @@ async function killOne(queue: QueueRequests): Promise<void> {
 }
 
 describe("a retention on a source that the queue has created", () => {
-  test.each([{ ms: WEEK_MS }, { bytes: 1 << 30 }])("of %j stops the trim until it is removed", async (retention) => {
+  test.each([
+    [{ retentionMs: WEEK_MS }, { retentionMs: null }],
+    [{ retentionBytes: 1 << 30 }, { retentionBytes: null }],
+    [{ retentionMs: null }, {}],
+  ])("of %j, and then %j, stops the trim until that is stated", async (first, second) => {
     await using cluster = new PayloadCluster();
     let queue = await createOn(cluster, PAYMENTS);
     await finish(queue, 1);
-    await setRetention(queue, PAYMENTS, retention);
+    await configure(queue, PAYMENTS, first);
     await finish(queue, 2);
+    await configure(queue, PAYMENTS, second);
     queue = await queue.restart();
     await queue.call("PUT", "", { source: PAYMENTS });
     await finish(queue, 1);
     expect([trimPoints(queue), (await queue.describe()).trim]).toEqual([[1], false]);
 
-    await setRetention(queue, PAYMENTS, { ms: null, bytes: null });
+    await queue.call("PATCH", "", { trim: true });
     await finish(queue, 1);
     expect([trimPoints(queue), (await queue.describe()).trim]).toEqual([[5], true]);
+  });
+
+  test("is not given by removing a limit by size that the source does not have", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await createOn(cluster, PAYMENTS);
+    await configure(queue, PAYMENTS, { retentionBytes: null });
+    await finish(queue, 1);
+    expect(trimPoints(queue)).toEqual([1]);
+  });
+
+  test("keeps the dead letters, if theirs is none", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    await killOne(queue);
+    await configure(queue, "/jobs/dead", { retentionMs: null });
+    await queue.call("POST", "/purge", { dead: true });
+    await cluster.clock.advance(TRIM_MS);
+    expect(trimPoints(queue, "/jobs/dead")).toEqual([0]);
   });
 
   test.each(["its create", "a later create", "a change"])("does not stop a trim that %s has stated", async (request) => {
@@ -71,13 +110,31 @@ describe("a retention on a source that the queue has created", () => {
     expect(await queue.call("PUT", "?update=true", { trim: true })).toMatchObject({ trim: true });
   });
 
-  test("keeps the source when the queue is deleted", async () => {
+  test("keeps a named source when the queue is deleted", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await createOn(cluster, PAYMENTS);
+    await setRetention(queue, PAYMENTS, { ms: WEEK_MS });
+    await finish(queue, 1);
+    expect([await remove(queue), trimPoints(queue)]).toEqual(["deleted", [0]]);
+  });
+
+  test.each(["keepSource", "trim"])("refuses the queue's delete without %s, if the source has the queue's name", async (remedy) => {
     await using cluster = new PayloadCluster();
     const queue = await QueueRequests.create(cluster);
     await setRetention(queue, "/jobs", { ms: WEEK_MS });
     await finish(queue, 1);
-    await settled(queue.node.core.queues.delete("jobs"));
-    expect(trimPoints(queue)).toEqual([0]);
+    expect([await remove(queue), trimPoints(queue)]).toEqual([expect.stringContaining("the retention of /jobs keeps"), [0]]);
+    const keepsSource = remedy === "keepSource";
+    if (!keepsSource) await queue.call("PATCH", "", { trim: true });
+    expect([await remove(queue, { keepsSource }), trimPoints(queue)]).toEqual(["deleted", keepsSource ? [0] : []]);
+  });
+
+  test("lets a source of the queue's name go with the queue, if it keeps no record", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    await finish(queue, 1);
+    await setRetention(queue, "/jobs", { ms: WEEK_MS });
+    expect([await remove(queue), trimPoints(queue)]).toEqual(["deleted", []]);
   });
 
   test("leaves the dead letters to be trimmed, unless they have a retention too", async () => {
@@ -122,7 +179,7 @@ describe("a queue that 0.11.0 has stored", () => {
       await setRetention(old, "/jobs", { ms: WEEK_MS });
     });
     await finish(queue, 1);
-    expect(trimPoints(queue)).toEqual([0]);
+    expect([await remove(queue), trimPoints(queue)]).toEqual([expect.stringContaining("the retention of /jobs keeps"), [0]]);
     expect(await queue.call("PUT", "", { trim: true })).toMatchObject({ trim: true });
     await finish(queue, 1);
     expect(trimPoints(queue)).toEqual([2]);
@@ -165,15 +222,6 @@ test("a purge keeps the records until a group has read them", async () => {
 });
 
 describe("the delete of a queue", () => {
-  async function remove({ node, cluster }: QueueRequests): Promise<string> {
-    const deleting = node.core.queues.delete("jobs").then(
-      () => "deleted",
-      (error: Error) => error.message,
-    );
-    await cluster.clock.advance(1000);
-    return deleting;
-  }
-
   test("keeps a named source that a group reads", async () => {
     await using cluster = new PayloadCluster();
     const queue = await createOn(cluster, PAYMENTS);

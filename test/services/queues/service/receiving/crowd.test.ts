@@ -14,7 +14,7 @@ test("only a few workers count their queues at the same time, and a settlement d
   const clock = new ManualClock();
   const { signal } = new AbortController();
   const countReady = mock(() => new Promise<never>(() => {}));
-  const settle = mock(async () => ({ result: [] }));
+  const settle = mock(async () => ({ result: { stale: [] } }));
   const empty = new EmptyQueues({ clock, countReady, stopping: signal, onFatal: mock() });
   const permits = new WorkPermits(clock, 2 * QUEUE_COUNT);
   const isLoading = async () => ({ result: false });
@@ -61,7 +61,7 @@ function crowdedNode() {
   const empty = new EmptyQueues({ clock, countReady, stopping: new AbortController().signal, onFatal: mock() });
   const permits = new WorkPermits(clock, QUEUE_COUNT);
   permits.tryAcquire(null, QUEUE_COUNT);
-  const settle = async () => ({ result: [] });
+  const settle = async () => ({ result: { stale: [] } });
   const deps = { clock, empty, interrupts: {} as Interrupts, countReady, receive: mock(), settle, permits, onFatal: mock() };
   const listed = { queueIds: Array.from({ length: QUEUE_COUNT }, (_, at) => at + 1), settlements: new Map(), stale: [] };
   return { deps, listed, request: { max: 10, waitMs: 20_000, leaseMs: null } };
