@@ -6,8 +6,9 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import { isSameOrigin } from "../../../wire/jobs.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { originOfEntry } from "../core/endings/ending-job.ts";
+import { returnToLetter } from "../core/endings/endings.ts";
 import { fromDeadLetter, originOf } from "../definitions/record-headers.ts";
-import { Entry, type Position } from "../state/entries/entry.ts";
+import type { Entry, Position } from "../state/entries/entry.ts";
 import type { QueueState } from "../state/state.ts";
 import { type Rewinds, readSurvivingRecords } from "./move-repair.ts";
 
@@ -20,7 +21,7 @@ export async function repairLetterCopies(deps: RestoreCheckDeps, state: QueueSta
       const entry = entryByOffset.get(record.offset);
       const origin = entry === undefined ? null : originOfEntry(state, entry);
       if (entry === undefined || origin === null || !isSameOrigin(origin, originOf(fromDeadLetter(record)))) continue;
-      moveEntry(state, entry, { streamId, offset: record.offset }, nowMs);
+      returnToLetter(state, entry, { streamId, offset: record.offset }, nowMs);
     }
   }
 }
@@ -34,15 +35,4 @@ function findLostCopies({ metadata }: RestoreCheckDeps, state: QueueState, rewin
       return letter !== undefined && entry.offset >= lostFrom ? [{ entry, letter }] : [];
     });
   });
-}
-
-/** The job starts its attempts again, as it did at its redrive. */
-function moveEntry(state: QueueState, entry: Entry, position: Position, nowMs: number): void {
-  const { copiedFrom: _, ...traits } = entry.traits ?? {};
-  const moved = new Entry(position.streamId, position.offset, entry.sinceMs, entry.keyHash, entry.slotKey);
-  moved.noteSend(entry.sentAtMs, traits);
-  const id = state.unfinishedIds.remove(entry);
-  state.entries.remove(entry);
-  state.entries.add(moved, "waiting", nowMs);
-  if (id !== undefined) state.unfinishedIds.add({ ...id, position });
 }
