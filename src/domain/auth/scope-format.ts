@@ -53,6 +53,6 @@ export function decodeStreamsV1(streams: readonly TextMatcher[]): StreamMatcher[
 }
 
 /** Whether it is a prefix that would cover more as plain text. */
-export function isSegmentPrefix(matcher: StreamMatcher): boolean {
+function isSegmentPrefix(matcher: StreamMatcher): boolean {
   return "prefix" in matcher && !endsBetweenSegments(matcher.prefix);
 }

@@ -6,7 +6,6 @@ import { decodeScope, encodeScope } from "../../../src/domain/auth/scope-format.
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { MetadataLog } from "../../../src/metadata/metadata-log.ts";
-import { checkTokenPrefixes } from "../../../src/node/ops/doctor/token-prefixes.ts";
 import { fillScope, findScopeProblem } from "../../../src/services/auth/oidc/user-scope.ts";
 import { decodeRights } from "../../../src/services/auth/signed-token.ts";
 import { verifierOf } from "../../../src/services/auth/verifier.ts";
@@ -100,31 +99,9 @@ test("--outbox-allow covers whole segments, unless it ends with a star", () => {
 });
 
 describe("a token of 0.10.0", () => {
-  test("loses the neighbours of its prefix, unless that ends in punctuation, and pico doctor reports the loss", async () => {
+  test("loses the neighbours of its prefix, unless that ends in punctuation", async () => {
     expect(await readableWith(await storeAsRelease("old-digit", "/users/1"))).toEqual(["/users/1", "/users/1/a", "/users/1/b"]);
     expect(await readableWith(await storeAsRelease("old-hyphen", "/users/x-"))).toEqual(["/users/x-", "/users/x-/a", "/users/x-y"]);
-    await storeAsRelease("old-without-neighbour", "/users/12");
-    await issue(node, { ...READ_WRITE, streams: [{ prefix: "/users/1" }] }, "new-digit");
-    const findings = checkTokenPrefixes(metadata.view, Date.now());
-    expect(findings).toEqual([
-      { level: "warn", what: "tokens", detail: expect.stringMatching(/"old-digit".*"\/users\/1-b".*'\/users\/1\*'/) },
-    ]);
-  });
-
-  test("that loses only a queue or a group is reported too", async () => {
-    await storeAsRelease("old-app", "/app");
-    const urlOf = (path: string, name: string): string => `${node.pico}${path}/${encodeURIComponent(name)}`;
-    const addQueue = (name: string) => ok(ROOT, urlOf("/_sys/queues", name), { method: "PUT", body: { source: "/app/jobs" } });
-    const addGroup = (name: string) =>
-      ok(ROOT, `${urlOf("/_groups", name)}/offsets`, { method: "PUT", body: { offsets: { "/app/jobs": { position: 0 } } } });
-    const details = () => checkTokenPrefixes(metadata.view, Date.now()).flatMap(({ detail }) => (detail.includes("old-app") ? detail : []));
-    await addQueue("/app/jobs");
-    await addGroup("/app/workers");
-    expect(details()).toEqual([]);
-    await addGroup("/app-workers");
-    expect(details()).toEqual([expect.stringContaining('the group "/app-workers"')]);
-    await addQueue("/apples");
-    expect(details()).toEqual([expect.stringContaining('the queue "/apples"')]);
   });
 
   test("is listed with the scope that it had, and with its meaning beside that", async () => {

@@ -7,7 +7,6 @@ import { loadState } from "../../../metadata/log/snapshot-loader.ts";
 import { LogTailer } from "../../../metadata/log/tailer.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Finding } from "./finding.ts";
-import { checkTokenPrefixes } from "./token-prefixes.ts";
 
 const WHAT = "command log";
 /** A running node may replace the snapshot and truncate the log between the two reads. */
@@ -20,7 +19,7 @@ export async function checkCommandLog(reader: MetadataReader, clock: Clock): Pro
       const { view, snapshotIndex } = await replayLog(reader as SqlStore, clock);
       const snapshot = snapshotIndex === 0 ? "no snapshot yet" : `the snapshot at row ${snapshotIndex} loads`;
       const detail = `${snapshot}; the log applies up to row ${view.appliedIndex}`;
-      return [{ level: "ok", what: WHAT, detail }, ...checkTokenPrefixes(view, clock.nowMs())];
+      return [{ level: "ok", what: WHAT, detail }];
     } catch (error) {
       if (isPicoError(error, "fenced_node") && attempt < ATTEMPTS_MAX) continue;
       return [{ level: "fail", what: WHAT, detail: describeFailure(error) }];
