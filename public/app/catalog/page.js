@@ -2,6 +2,7 @@
  * The stream list, in byte order or sorted by a column, one page at a time. The folder, the search and the cursor are in the URL; the cursors of earlier
  * pages are in the history entry.
  */
+
 import { permissions, REQUESTS } from "../auth/permissions.js";
 import { restrict } from "../auth/restrict.js";
 import { rightsTable } from "../auth/rights-table.js";
@@ -12,6 +13,7 @@ import { makeListLoader } from "../pages/list-loader.js";
 import { makeListPager } from "../pages/list-pager.js";
 import { makeSortControls, sortItems } from "../pages/list-sort.js";
 import { makeNameSearch } from "../pages/name-search.js";
+import { pathLinks } from "../pages/page-parts.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { typedText } from "../typed-values.js";
 import { readCatalog } from "./api.js";
@@ -121,13 +123,7 @@ function openByNameForm(navigate) {
 /** Builds breadcrumbs: `/a/b/` links to `/`, `/a/` and itself. */
 function crumbLinks({ prefix, search, isFlat }) {
   if (isRoot(prefix)) return [];
-  const parts = prefix.split("/").slice(1, -1);
-  const links = [element("a", { href: hrefOf({ search, isFlat }) }, "All")];
-  for (const [index, part] of parts.entries()) {
-    const href = hrefOf({ prefix: `/${parts.slice(0, index + 1).join("/")}/`, search, isFlat });
-    links.push(element("span", { "aria-hidden": "true" }, "/"), element("a", { href }, part === "" ? "(empty)" : part));
-  }
-  return links;
+  return pathLinks(prefix, "All", (place) => hrefOf({ ...place, search, isFlat }));
 }
 
 function isRoot(prefix) {

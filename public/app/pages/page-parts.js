@@ -12,7 +12,7 @@ export function pageHead(name, subtitle, tags, buttons) {
     element(
       "div",
       { class: "stream-title" },
-      element("nav", { class: "crumbs", "aria-label": "Path" }, pathLinks(name)),
+      element("nav", { class: "crumbs", "aria-label": "Path" }, pathLinks(name, "Streams", streamsHref)),
       element("h1", { tabindex: "-1", class: "mono" }, title),
       tags,
     ),
@@ -20,15 +20,13 @@ export function pageHead(name, subtitle, tags, buttons) {
   );
 }
 
-function pathLinks(name) {
-  const parts = name.split("/").slice(1, -1);
-  const links = [element("a", { href: streamsHref() }, "Streams")];
+/** Builds breadcrumbs: `/a/b/c` links to the root, `/a/` and `/a/b/`. `hrefOf` takes `{ prefix }`, without a prefix for the root. */
+export function pathLinks(path, rootLabel, hrefOf) {
+  const parts = path.split("/").slice(1, -1);
+  const links = [element("a", { href: hrefOf({}) }, rootLabel)];
   for (const [index, part] of parts.entries()) {
-    const prefix = `/${parts.slice(0, index + 1).join("/")}/`;
-    links.push(
-      element("span", { "aria-hidden": "true" }, "/"),
-      element("a", { href: streamsHref({ prefix }) }, part === "" ? "(empty)" : part),
-    );
+    const href = hrefOf({ prefix: `/${parts.slice(0, index + 1).join("/")}/` });
+    links.push(element("span", { "aria-hidden": "true" }, "/"), element("a", { href }, part === "" ? "(empty)" : part));
   }
   return links;
 }
