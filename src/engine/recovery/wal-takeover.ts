@@ -150,7 +150,6 @@ interface ScannedSegment {
   readonly checksum: bigint;
   readonly isTombstone: boolean;
   readonly durableNumber: number;
-  readonly trimPoint: number;
   /** Numbers up to this one were durable or trimmable when it was written. */
   readonly mark: number;
   readonly sizeBytes: number;
@@ -297,7 +296,6 @@ class WalScan {
         checksum: segment.checksum,
         isTombstone: segment.tombstoneBy !== null,
         durableNumber: segment.durableNumber,
-        trimPoint: segment.trimPoint,
         mark,
         sizeBytes: bytes.length,
         cacheCostBytes: cacheCostBytes(segment.body),

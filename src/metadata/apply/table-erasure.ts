@@ -9,8 +9,7 @@ import { erasureMark, hasErasureMark } from "../state/erasure-mark.ts";
 import { isTableProgress } from "../state/file-export.ts";
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
-import { tableExportOf } from "./table-scope.ts";
-import { streamsInExport } from "./widening.ts";
+import { storedStreamsOfScope, tableExportOf } from "./table-scope.ts";
 
 /** Whether the table's file with this key may have rows that the scope's latest erasure removes. */
 export function mayHaveErasedRows(view: View, scopeId: number, key: string): boolean {
@@ -19,7 +18,7 @@ export function mayHaveErasedRows(view: View, scopeId: number, key: string): boo
 
 /** Returns the streams that have planned such a file. */
 export function streamsWithUnerasedPlan(view: View, scopeId: number): StreamEntry[] {
-  return streamsInExport(view, scopeId).filter((entry) => {
+  return storedStreamsOfScope(view, scopeId).filter((entry) => {
     const plan = (isTableProgress(entry) ? entry.files : entry.otherFiles)?.plan;
     return plan?.format === "iceberg" && mayHaveErasedRows(view, scopeId, plan.key);
   });

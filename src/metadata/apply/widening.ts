@@ -6,16 +6,16 @@
  *   snapshot of a table that is turned on lacks a value because of the change.
  * - No file that was encoded before a widening joins the table's waiting files after its start, so the backfill knows all such files.
  */
+
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
-import type { StreamEntry } from "../state/entries.ts";
 import { isTableProgress } from "../state/file-export.ts";
 import { isRunning, isStaleFile, NO_WIDENING, type StoredColumn, widenedColumnsOf } from "../state/table-export.ts";
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
 import { noteFormerColumns, startBackfill } from "./columns.ts";
 import type { ApplyContext } from "./context.ts";
-import { changeTableExport, tableExportOf } from "./table-scope.ts";
+import { changeTableExport, storedStreamsOfScope, tableExportOf } from "./table-scope.ts";
 
 /** Any live registration can propose it. A request for a column that has changed meanwhile is ignored. */
 export function applyWidenColumns({ state }: ApplyContext, { scopeId, columns: requests }: CommandOf<"widen_columns">): Outcome {
@@ -27,7 +27,7 @@ export function applyWidenColumns({ state }: ApplyContext, { scopeId, columns: r
     return request !== undefined && widening.columnIds.includes(column.id) ? [{ ...column, type: request.to }] : [];
   });
   // Plain files do not wait for the backfill of a table that they have replaced.
-  const isImmediate = scope.table === undefined || streamsInExport(state, scopeId).some(({ files }) => files?.format === "parquet");
+  const isImmediate = scope.table === undefined || storedStreamsOfScope(state, scopeId).some(({ files }) => files?.format === "parquet");
   if (wider.length === 0 && !(isImmediate && widening.pending.length > 0)) return rejected("not_due");
   // Without a table, a column keeps its id, and with that the count and the marks of the misfits that its earlier files still have.
   if (scope.table === undefined) changeTableExport(state, scopeId, { widening: { ...widening, pending: wider } });
@@ -68,7 +68,7 @@ function startWidening(state: MetadataState, scopeId: number, wider: readonly St
   });
   startBackfill(state, scopeId);
   // The records of a planned file are encoded again under another key. If the file exists, no snapshot ever lists it.
-  for (const entry of streamsInExport(state, scopeId)) {
+  for (const entry of storedStreamsOfScope(state, scopeId)) {
     if (entry.files?.plan && isTableProgress(entry)) state.putStream({ ...entry, files: { ...entry.files, plan: null } });
   }
 }
@@ -82,13 +82,6 @@ function replaceNarrowColumns(state: MetadataState, scopeId: number): void {
     widening: { columnIds: remainingIds(list, scope.widening.columnIds), pending: [] },
   });
   noteFormerColumns(state, scopeId, scope.columns);
-}
-
-/** Unlike `streamsOfScope`, this also returns those of a deleted stream or topic. */
-export function streamsInExport(view: View, scopeId: number): StreamEntry[] {
-  if (view.topics.byId(scopeId) !== null) return [...view.topics.segmentsOf(scopeId)];
-  const entry = view.streamById(scopeId);
-  return entry === null ? [] : [entry];
 }
 
 function remainingIds(columns: readonly StoredColumn[], ids: readonly number[]): number[] {

@@ -122,12 +122,12 @@ function readPackedBatch(reader: ByteReader): PackedBatch {
 }
 
 function writeRecord(out: ByteWriter, record: NewRecord | StoredRecord): void {
-  writeNullable(out, record.key);
+  out.nullableBytes(record.key);
   writeList(out, record.headers, (target, { name, value }) => {
     target.text(name);
-    writeNullable(target, value);
+    target.nullableBytes(value);
   });
-  writeNullable(out, record.body);
+  out.nullableBytes(record.body);
   if (!("offset" in record)) return;
   out.varint(record.offset);
   out.varint(record.timestampMs);
@@ -135,23 +135,13 @@ function writeRecord(out: ByteWriter, record: NewRecord | StoredRecord): void {
 
 function readRecord(reader: ByteReader): NewRecord {
   return {
-    key: readNullable(reader),
-    headers: readList(reader, (source) => ({ name: source.text(), value: readNullable(source) })),
-    body: readNullable(reader),
+    key: reader.nullableBytes(),
+    headers: readList(reader, (source) => ({ name: source.text(), value: source.nullableBytes() })),
+    body: reader.nullableBytes(),
   };
 }
 
 function readStoredRecord(reader: ByteReader): StoredRecord {
   const { key, headers, body } = readRecord(reader);
   return { key, headers, body, offset: reader.varint(), timestampMs: reader.varint() };
-}
-
-function writeNullable(out: ByteWriter, bytes: Uint8Array | null): void {
-  out.varint(bytes === null ? 0 : bytes.length + 1);
-  if (bytes !== null) out.bytes(bytes);
-}
-
-function readNullable(reader: ByteReader): Uint8Array | null {
-  const length = reader.varint() - 1;
-  return length < 0 ? null : reader.bytes(length);
 }

@@ -3,6 +3,7 @@
 import type { ClaimCheck } from "../../domain/claim-check.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { isPicoError, messageOf, nodeStopping, unavailable } from "../../lib/errors.ts";
+import { storedStreamsOfScope } from "../../metadata/apply/table-scope.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { ownRetainedRange } from "../streams/service/payload-scan.ts";
@@ -24,7 +25,7 @@ export class References {
   /** Yields every needed reference to a closed period, and possibly others. With null, yields all needed references. */
   async *of(scopeId: number, period: number | null): AsyncGenerator<ClaimCheck> {
     const { scan, stopping } = this.deps;
-    for (const { streamId, name } of streamsOfScope(this.deps.view, scopeId)) {
+    for (const { streamId, name } of storedStreamsOfScope(this.deps.view, scopeId)) {
       let from: number | null = null;
       do {
         if (stopping.aborted) throw nodeStopping();
@@ -37,7 +38,7 @@ export class References {
 
   /** Returns a text that changes whenever the scope stops needing a record. */
   extentOf(scopeId: number): string {
-    const ranges = streamsOfScope(this.deps.view, scopeId).map((entry) => ({
+    const ranges = storedStreamsOfScope(this.deps.view, scopeId).map((entry) => ({
       generation: entry.base?.streamId ?? entry.streamId,
       ...ownRetainedRange(this.deps.view, entry),
     }));
@@ -47,7 +48,7 @@ export class References {
   /** Returns a time after which the scope still needs all of its records. That is 0 if it needs all of them anyway. */
   async intactAfterMs(scopeId: number): Promise<number> {
     let latestMs = 0;
-    for (const entry of streamsOfScope(this.deps.view, scopeId))
+    for (const entry of storedStreamsOfScope(this.deps.view, scopeId))
       latestMs = Math.max(latestMs, await reading(entry.name, this.#intactAfterMs(entry)));
     return latestMs;
   }
@@ -66,13 +67,6 @@ export class References {
     if (committed === null || committed.nextOffset < start) return Number.POSITIVE_INFINITY;
     return committed.nextOffset === start ? committed.lastTimestampMs : engine.timestampAt(entry, start);
   }
-}
-
-/** The plain stream, or all segments of the topic. Forks have scopes of their own. Empty if the scope is gone. */
-export function streamsOfScope(view: View, scopeId: number): readonly StreamEntry[] {
-  if (view.topics.byId(scopeId) !== null) return [...view.topics.segmentsOf(scopeId)];
-  const entry = view.streamById(scopeId);
-  return entry === null ? [] : [entry];
 }
 
 async function reading<T>(name: string, read: Promise<T>): Promise<T> {

@@ -127,13 +127,13 @@ function writeRow(out: ByteWriter, { key, headers, body, eventTimeMs }: FileRow,
   out.u64(segment);
   out.u64(seq);
   out.u64(eventTimeMs === undefined ? 0 : eventTimeMs + 1);
-  writeNullable(out, key);
+  out.nullableBytes(key);
   out.varint(headers.length);
   for (const { name, value } of headers) {
     out.text(name);
-    writeNullable(out, value);
+    out.nullableBytes(value);
   }
-  writeNullable(out, body);
+  out.nullableBytes(body);
   out.patchU32(start, out.length - start - LENGTH_BYTES);
 }
 
@@ -141,19 +141,9 @@ function writeRow(out: ByteWriter, { key, headers, body, eventTimeMs }: FileRow,
 function readRow(reader: ByteReader, run: Run): SortedRow {
   const origin = { timestampMs: reader.u64(), segment: reader.u64(), seq: reader.u64() };
   const storedTime = reader.u64();
-  const key = readNullable(reader);
+  const key = reader.nullableBytes();
   const headers: RecordHeader[] = [];
-  for (let left = reader.varint(); left > 0; left--) headers.push({ name: reader.text(), value: readNullable(reader) });
+  for (let left = reader.varint(); left > 0; left--) headers.push({ name: reader.text(), value: reader.nullableBytes() });
   const eventTimeMs = storedTime === 0 ? undefined : storedTime - 1;
-  return { unit: "row", number: 0, origin, run, key, headers, body: readNullable(reader), eventTimeMs };
-}
-
-function writeNullable(out: ByteWriter, bytes: Uint8Array | null): void {
-  out.varint(bytes === null ? 0 : bytes.length + 1);
-  if (bytes !== null) out.bytes(bytes);
-}
-
-function readNullable(reader: ByteReader): Uint8Array | null {
-  const length = reader.varint();
-  return length === 0 ? null : reader.bytes(length - 1);
+  return { unit: "row", number: 0, origin, run, key, headers, body: reader.nullableBytes(), eventTimeMs };
 }

@@ -15,7 +15,7 @@ const NodeWarnings = t.Object({
 export const WarningsResponse = t.Object(
   {
     nodes: t.Array(NodeWarnings, { description: "The nodes that responded" }),
-    silentNodes: t.Array(t.Integer(), { description: "The ids of the nodes that did not respond, or run an older release" }),
+    silentNodes: t.Array(t.Integer(), { description: "The ids of the nodes that did not respond" }),
     isLimited: t.Boolean({ description: "The token is limited to some streams, so it gets no `errors`, and only its own subscriptions" }),
   },
   { $id: "Warnings" },

@@ -5,7 +5,6 @@
  * catches up. So when a part comes back as outdated, this node's view already shows why. A message is never passed on a second time.
  */
 
-import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { errorOfRoute } from "../../ownership/owner-down.ts";
@@ -25,7 +24,6 @@ import {
 } from "./messages.ts";
 
 export interface DispatcherDeps {
-  readonly clock: Clock;
   readonly metadata: Pick<Metadata, "registration" | "view" | "catchUp">;
   readonly router: Router;
   readonly local: SegmentHandlers;

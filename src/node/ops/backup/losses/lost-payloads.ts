@@ -14,12 +14,12 @@ import type { ObjectStore } from "../../../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
+import { storedStreamsOfScope } from "../../../../metadata/apply/table-scope.ts";
 import type { MetadataLog } from "../../../../metadata/metadata-log.ts";
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
 import { parsePayloadKey, payloadsPrefix } from "../../../../metadata/state/payload-key.ts";
 import { periodAt, type TimeWindow, windowOf } from "../../../../metadata/state/payload-scope.ts";
 import type { View } from "../../../../metadata/state/view.ts";
-import { streamsOfScope } from "../../../../services/payloads/references.ts";
 import { claimsIn, ownRetainedRange, type PayloadScanDeps, scanWindow } from "../../../../services/streams/service/payload-scan.ts";
 import type { PayloadScanPage } from "../../../../services/streams/stream-service.ts";
 import { loadWal } from "../capture/dump.ts";
@@ -114,7 +114,7 @@ async function scanReferences(
   const reader = new StreamReader(new LogCache(0), metadata, objectReader);
   await mapConcurrently(scans, CONCURRENT_SCANS, async ({ scopeId, window }) => {
     try {
-      for (const entry of streamsOfScope(metadata.view, scopeId)) await collect(claimsInObjects(metadata, reader, entry, window));
+      for (const entry of storedStreamsOfScope(metadata.view, scopeId)) await collect(claimsInObjects(metadata, reader, entry, window));
     } catch (error) {
       if (!isPicoError(error, "corrupt")) throw error;
       unreadScopeIds.add(scopeId);
