@@ -57,9 +57,18 @@ export class GroupLookup {
 
   /** The use of a request that changes the offsets in these streams without being a member's. */
   changeOf(streamIds: readonly number[]): GroupUse {
+    return { kind: "change", names: this.#namesOf(streamIds) };
+  }
+
+  /** The use of a request for the offsets in these streams, or in all if null. Kafka also lets a writer ask, which is no consumer. */
+  readOf(streamIds: readonly number[] | null): GroupUse {
+    if (this.guard === null || streamIds === null) return DESCRIBE;
+    return this.#namesOf(streamIds).every((name) => this.shows(name)) ? CONSUME : DESCRIBE;
+  }
+
+  #namesOf(streamIds: readonly number[]): string[] {
     const { view } = this.deps.metadata;
-    const entries = streamIds.flatMap((streamId) => liveEntry(view, streamId) ?? []);
-    return { kind: "change", names: entries.map((entry) => sourceName(view, entry)) };
+    return streamIds.flatMap((streamId) => liveEntry(view, streamId) ?? []).map((entry) => sourceName(view, entry));
   }
 
   /** Checks a request to remove a member, which may name it by its instance id alone. */

@@ -87,7 +87,7 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async offsets(group: string, streamIds: readonly number[] | null, onApplied?: OnApplied): Promise<ReadonlyMap<number, CommittedOffset>> {
-    const coordinator = await this.lookup.find(group, CONSUME);
+    const coordinator = await this.lookup.find(group, this.lookup.readOf(streamIds));
     if (coordinator === null) return new Map();
     return coordinator.respond(() => committedOffsets(coordinator, streamIds), onApplied);
   }
@@ -97,7 +97,7 @@ export class ClassicGroups implements ClassicGroupService {
     streamIds: readonly number[] | null,
     onApplied?: OnApplied,
   ): Promise<ReadonlyMap<number, CommittedOffset | null>> {
-    const coordinator = await this.lookup.find(group, CONSUME);
+    const coordinator = await this.lookup.find(group, this.lookup.readOf(streamIds));
     if (coordinator === null) return new Map();
     const wanted = streamIds === null ? null : new Set(streamIds);
     return coordinator.respond(() => {
