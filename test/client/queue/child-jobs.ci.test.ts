@@ -1,4 +1,4 @@
-/** The jobs that a handler sends with copies of its job's headers, or after a redrive. `forwarded-headers.test.ts` has the basic rules. */
+/** The jobs that a handler sends with copies of its job's headers, or after a redrive. `forwarded-headers.ci.test.ts` has the basic rules. */
 import { describe, expect, test } from "bun:test";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { PermanentError, PicoClient } from "../../../src/client/index.ts";
