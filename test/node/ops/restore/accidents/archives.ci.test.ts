@@ -119,8 +119,9 @@ test("a restore counts the outputs of jobs that are past their TTL, but not thos
   await original.createStream(node, "/s");
   await world.request(() => node.queues.create("s", {}));
   const queueId = node.metadata.view.streamByName("queue s").streamId;
+  const timestampMs = world.clock.nowMs();
   for (const [offset, ttlSeconds] of [300n, 3600n, 86_400n].entries()) {
-    await original.createStream(node, outputName("/s", queueId, { segmentId: 0, offset, timestampMs: 1 }), { ttlSeconds });
+    await original.createStream(node, outputName("/s", queueId, { segmentId: 0, offset, timestampMs }), { ttlSeconds });
   }
   await world.request(() => node.stop());
   await world.pico("backup", ...original.cluster.flags, "--to", ARCHIVE);
