@@ -310,7 +310,7 @@ def test_a_child_waits_for_its_dead_parent_and_then_runs_for_the_rerun(pico, que
         fail(None)
 
     deliver(queue, lambda job: asyncio.run(handler(job, fail_after_call)))
-    children.work(fail, until_idle=True)
+    children.work(fail, until_empty=True)
     assert children.describe().children_of_dead_parents == 1
     parent.rerun(keep_steps=True)
     run_family(queue, lambda job: asyncio.run(handler(job, str)), children, lambda job: job.json() * 2)
