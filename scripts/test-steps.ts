@@ -250,7 +250,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],
     [longTierTests("backups from a directory to a cluster and back", ["test/e2e/cluster/backup"], 1, 15)],
     [longTierTests("outputs beside a node of the floor release", ["test/services/queues/results/storage"], 1, 10)],
-    [longTierTests("the ids of jobs that the floor release has stored", ["test/services/queues/jobs"], 1, 10)],
+    [longTierTests("the ids of jobs that 0.10.0 has stored", ["test/services/queues/jobs"], 1, 10)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
     [program("known bad days", BAD_DAYS, [...seedFlags(Object.values(KNOWN_DAYS)), "--memory", "256,512"], 28, 60)],
     [program("bad days, 40 minutes", BAD_DAYS, ["--minutes", "40", "--memory", "256,512"], 2, 60)],
