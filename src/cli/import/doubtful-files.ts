@@ -1,6 +1,6 @@
 /**
- * Stops an import if the stream does not recognise a file, but may have its records nevertheless. A scheduled import of new files must not
- * stop, so a doubt needs evidence: the file's times, its first record, or its number of records. Pure.
+ * Stops an import if the stream does not recognise a file, but may have its records nevertheless. A scheduled import of new files should not
+ * stop, so whatever rules an earlier import out counts: the file's first record, its number of records, and for a joint import its times. Pure.
  */
 import type { ImportProducer } from "../../domain/import-producer.ts";
 import { formatCount } from "../../lib/format-count.ts";
@@ -36,7 +36,7 @@ export function rejectDoubtfulFiles(files: readonly CheckedFile[], matches: Matc
   const alike = others.length === 0 ? "" : `; the stream may also have ${named.join(", ")}${rest}`;
   throw new InvalidFile(
     `${first.name}: cannot tell whether this file has been imported, because ${first.reason}${alike}; ` +
-      "leave out each file that has been imported, and add --accept-duplicates to append the others",
+      "leave out each file that has been imported, cut a file that has grown down to its new rows, and add --accept-duplicates to append the rest",
   );
 }
 
@@ -64,20 +64,12 @@ function mayBeImported(
   imported: readonly ImportedFile[],
   hasLabel: boolean,
 ): boolean {
-  const hasSameHead = ({ head }: ImportedFile): boolean => file.head.startsWith(head);
-  const hasSameCount = ({ count }: ImportedFile): boolean => count === file.count;
-  // A copy has new times, so only a resemblance gives it away. That means nothing once another file has been imported despite it.
-  const later = imported.filter(({ version }) => version >= change.since);
-  const isHeadCommon = later.some(hasSameHead);
-  const isCountCommon = later.some(hasSameCount);
   return imported.some((earlier) => {
     // An import that ended before the first changed record would have been recognised.
     if (earlier.isMatched || earlier.version >= change.since || earlier.count <= index) return false;
-    if (hasSameHead(earlier)) return !isHeadCommon || existedAt(file.source, earlier.lastUsedMs);
-    if (index > 0 || hasLabel) return false;
-    if (!existedAt(file.source, earlier.lastUsedMs)) return hasSameCount(earlier) && !isCountCommon;
-    const mayHaveGrown = file.source.modifiedMs > earlier.lastUsedMs && file.count > earlier.count;
-    return hasSameCount(earlier) || mayHaveGrown || !change.keepsCount;
+    if (file.head.startsWith(earlier.head)) return true;
+    // If the first record has changed, only a file that is too short is certainly another. A copy or a new download has new times.
+    return index === 0 && !hasLabel && (file.count >= earlier.count || !change.keepsCount);
   });
 }
 

@@ -109,27 +109,29 @@ test("an export that was saved as CSV never stops the import, because 0.11.0 rea
 const notFiniteLines = (day: string, count: number) => Array.from({ length: count }, (_, n) => `{"${day}${n}":NaN}`);
 const fileOf = (lines: readonly string[]) => `${lines.join("\n")}\n`;
 
-test("a file with another number of records is appended, unless it may have grown since the earlier import", async () => {
-  write("longer.jsonl", fileOf(notFiniteLines("sun", 3)));
-  write("growing.jsonl", fileOf(notFiniteLines("mon", 2)));
+test("a new file whose first record has changed stops the import, unless it is too short to be the earlier one", async () => {
   await importAsReleased("/counts", notFiniteLines("mon", 2));
-  await writeLater("growing.jsonl", fileOf(notFiniteLines("mon", 4)));
+  await writeLater("downloaded.jsonl", fileOf(notFiniteLines("mon", 4)));
   await writeLater("shorter.jsonl", fileOf(notFiniteLines("tue", 1)));
-  await writeLater("newer.jsonl", fileOf(notFiniteLines("wed", 5)));
-  expect((await succeed("import /counts longer.jsonl shorter.jsonl newer.jsonl")).errors).toEndWith("appended=9\n");
-  expect(await pico("import /counts growing.jsonl")).toMatchObject(STOP);
+  expect(await pico("import /counts downloaded.jsonl")).toMatchObject(STOP);
+  expect((await succeed("import /counts shorter.jsonl")).errors).toEndWith("appended=1\n");
+});
+
+test("a copy of a file whose header is a comment stops the import, although it now has more records", async () => {
+  await importAsReleased("/header", ['{"ann":"bob","rome":"oslo"}']);
+  await writeLater("commented.csv", "# a\n# b\n# c\n# d\n# name,city\nann,rome\nbob,oslo\n");
+  expect(await pico("import /header commented.csv")).toMatchObject(STOP);
 });
 
 test.each([
   ["the same number of records", "count", (day: string) => notFiniteLines(day, 2)],
   ["the same first record", "head", (day: string) => ['{"unit":"m"}', ...notFiniteLines(day, day.length)]],
-])("of the new files with %s, only the first stops the import, because it may be a copy", async (_, name, linesOfDay) => {
+])("a copy of an imported file still stops the import after another file with %s has been accepted", async (_, name, linesOfDay) => {
   await importAsReleased(`/${name}`, linesOfDay("monday"));
-  await writeLater(`${name}-1.jsonl`, fileOf(linesOfDay("tuesday")));
-  expect(await pico(`import /${name} ${name}-1.jsonl`)).toMatchObject(STOP);
-  await succeed(`import /${name} ${name}-1.jsonl --accept-duplicates`);
-  await writeLater(`${name}-2.jsonl`, fileOf(linesOfDay("wednesday")));
-  await succeed(`import /${name} ${name}-2.jsonl`);
+  await writeLater(`${name}-new.jsonl`, fileOf(linesOfDay("tuesday")));
+  await succeed(`import /${name} ${name}-new.jsonl --accept-duplicates`);
+  await writeLater(`${name}-copy.jsonl`, fileOf(linesOfDay("monday")));
+  expect(await pico(`import /${name} ${name}-copy.jsonl`)).toMatchObject(STOP);
 });
 
 test("a label appends a file again", async () => {
