@@ -201,6 +201,7 @@ def test_purging_empties_a_protected_queue_and_frees_its_ids(shared, name):
 
     status = queue.describe()
     assert (status.ready, status.delayed, status.dead) == (0, 0, 0)
+    assert status.settings.trim
     with pytest.raises(PicoError, match="protected"):
         queue.purge()
     queue.send("again", id="first")

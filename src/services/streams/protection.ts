@@ -1,6 +1,7 @@
 /**
  * The rule of the setting `protected`, which every protocol shares: no request may remove records from a protected stream, topic or
- * queue, or change its settings so that the server would. Retention and compaction as they are set go on, and so do a queue's own trims.
+ * queue, or change its settings so that the server would. Retention and compaction as they are set go on, and so do a queue's own trims,
+ * unless they are only its default and the stream itself was protected (`queues/core/trim-rule.ts`).
  *
  * A delete is refused when its command is applied, so it cannot overtake the setting. For the rest, refresh the view first.
  */

@@ -156,7 +156,7 @@ async function reviewed(
   const effects = await context.topics.reviewChange(params.name, change);
   exchange.grant?.requireAll(permissionsForChange(effects), [{ exact: params.name }]);
   if (change.files.format) await context.queues.authorizedBy(exchange.grant).requireErrorsOf(params.name, "export");
-  const given = context.queues.givenRetentionOptions(params.name, change.retention, change.retention.ms !== undefined);
+  const given = context.queues.givenRetentionOptions(params.name, change, change.retention.ms !== undefined);
   return audit(actsOfChange(params.name, effects), () => serve({ ...change, options: { ...change.options, ...given } }));
 }
 

@@ -70,7 +70,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     // First, so that a shorter retention removes no record that the table needs.
     if (table !== null) await admin.configureTable(topic.name, table);
     const statesAge = resource.configs.some(({ name, value }) => name === "retention.ms" && value !== null);
-    const given = context.queues.givenRetentionOptions(topic.name, change.retention, statesAge);
+    const given = context.queues.givenRetentionOptions(topic.name, change, statesAge);
     const options = { ...change.options, ...inertOptionsOf(values), ...given };
     await audit(actsOfChange(topic.name, effects), () => admin.configure(topic, { ...change, options }));
     return {};

@@ -2,7 +2,8 @@
  * Decides which of its streams a queue trims. A `trim` that a request has stated applies as it is.
  *
  * By default, a queue trims the source that it has created, and its own dead letters. That default yields to a user who shows that the
- * records are wanted: by giving the stream a retention, even one without a limit, or by replacing a source that the queue has named.
+ * records are wanted: by giving the stream a retention, even one without a limit, by turning on its compaction or protection, or by
+ * replacing a source that the queue has named.
  */
 import { supports } from "../../../metadata/commands/features.ts";
 import { defaultSource } from "../../../wire/queue-settings.ts";

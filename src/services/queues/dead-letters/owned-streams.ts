@@ -58,7 +58,7 @@ export async function checkNoRetainedRecords(context: QueueContext): Promise<voi
   const { source } = context.state.config.settings;
   const tails = await context.cluster.requireTails(source);
   if (streamsOf(context.view, source).every(({ streamId, startOffset }) => (tails.get(streamId) ?? 0) <= startOffset)) return;
-  const problem = `the retention of ${source} keeps its records, which would be deleted with the queue`;
+  const problem = `${source} keeps its records since it got a retention, compaction or protection, and they would be deleted with the queue`;
   const toDelete = `to delete them, first set trim (pico queue set ${context.queue} --trim on)`;
   const toKeep = "to keep them, pass keepSource (--keep-source), and a new queue of this name will run them all again";
   throw new PicoError("conflict", `${problem}; ${toDelete}; ${toKeep}`);

@@ -54,6 +54,19 @@ test("a queue stops trimming its source after retention.ms=-1, but not after a r
   await ok(null, url, { method: "DELETE" });
 });
 
+test.each([
+  ["cleanup.policy", "compact"],
+  ["pico.protected", "true"],
+])("a queue stops trimming its source after %s=%s", async (config, value) => {
+  const url = `${node.http.pico}/_sys/queues/kept-${value}`;
+  await ok(null, url, { method: "PUT", body: {} });
+  const resource = { resourceType: TOPIC, resourceName: `kept-${value}` };
+  await client.request("IncrementalAlterConfigs", 1, { resources: [{ ...resource, configs: configs({ [config]: value }) }] });
+  expect(await ok(null, url)).toMatchObject({ trim: false });
+  await ok(null, url, { method: "PATCH", body: { protected: false } });
+  await ok(null, url, { method: "DELETE" });
+});
+
 test.each([1, 3])("a topic with %i partitions is created, changed, grown and deleted", async (numPartitions) => {
   const name = `life.${numPartitions}`;
   const resource = { resourceType: TOPIC, resourceName: name };

@@ -46,6 +46,7 @@ describe("an erasure of a stream of dead letters", () => {
     await erase(queue);
     const { unreached } = await queue.node.core.erasures.status("/jobs");
     expect(unreached).toContainEqual(expect.stringMatching(/streams of dead letters.*erase those streams too/));
+    expect(unreached).toContainEqual(expect.stringMatching(/child jobs.*their own queue's source/));
     await erase(lettersOf(queue));
     expect(bodiesOf(await queue.node.records("/jobs/dead"))).toEqual(["other", "other"]);
     expect(await queue.describe()).toMatchObject({ ...NO_JOBS, dead: 2 });

@@ -123,7 +123,7 @@ describe("a retention on a source that the queue has created", () => {
     const queue = await QueueRequests.create(cluster);
     await setRetention(queue, "/jobs", { ms: WEEK_MS });
     await finish(queue, 1);
-    expect([await remove(queue), trimPoints(queue)]).toEqual([expect.stringContaining("the retention of /jobs keeps"), [0]]);
+    expect([await remove(queue), trimPoints(queue)]).toEqual([expect.stringContaining("/jobs keeps its records"), [0]]);
     const keepsSource = remedy === "keepSource";
     if (!keepsSource) await queue.call("PATCH", "", { trim: true });
     expect([await remove(queue, { keepsSource }), trimPoints(queue)]).toEqual(["deleted", keepsSource ? [0] : []]);
@@ -162,6 +162,43 @@ describe("a retention on a source that the queue has created", () => {
   });
 });
 
+describe.each(["compact", "protected"])("the setting %s on a source that the queue has created", (setting) => {
+  async function finishWithKey(queue: QueueRequests): Promise<void> {
+    const response = await fetch(queue.node.url + PAYMENTS, { method: "POST", headers: { "pico-key": "ann" }, body: "job" });
+    expect(response.status, await response.text()).toBe(200);
+    await queue.settle({ ack: receiptsOf(await queue.receive()) });
+    await queue.cluster.clock.advance(TRIM_MS);
+  }
+
+  test("keeps the records, even once it is off again and the queue is deleted", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await createOn(cluster, PAYMENTS);
+    await configure(queue, PAYMENTS, { [setting]: true });
+    await finishWithKey(queue);
+    expect([trimPoints(queue), (await queue.describe()).trim]).toEqual([[0], false]);
+    await configure(queue, PAYMENTS, { [setting]: false });
+    await finishWithKey(queue);
+    expect([await remove(queue), trimPoints(queue)]).toEqual(["deleted", [0]]);
+  });
+
+  test("does not stop a trim that was stated", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await createOn(cluster, PAYMENTS, { trim: true });
+    await configure(queue, PAYMENTS, { [setting]: true });
+    await finishWithKey(queue);
+    expect(trimPoints(queue)).toEqual([1]);
+  });
+});
+
+test("a queue that was protected as a queue goes on trimming, even if a change of its source repeats the setting", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await createOn(cluster, PAYMENTS);
+  await queue.call("PATCH", "", { protected: true });
+  await configure(queue, PAYMENTS, { protected: true });
+  await finish(queue, 1);
+  expect(trimPoints(queue)).toEqual([1]);
+});
+
 test("a queue does not trim a stream that has replaced the source which it has named", async () => {
   await using cluster = new PayloadCluster();
   const queue = await createOn(cluster, PAYMENTS);
@@ -179,10 +216,19 @@ describe("a queue that 0.11.0 has stored", () => {
       await setRetention(old, "/jobs", { ms: WEEK_MS });
     });
     await finish(queue, 1);
-    expect([await remove(queue), trimPoints(queue)]).toEqual([expect.stringContaining("the retention of /jobs keeps"), [0]]);
+    expect([await remove(queue), trimPoints(queue)]).toEqual([expect.stringContaining("/jobs keeps its records"), [0]]);
     expect(await queue.call("PUT", "", { trim: true })).toMatchObject({ trim: true });
     await finish(queue, 1);
     expect(trimPoints(queue)).toEqual([2]);
+  });
+
+  test("yields to compaction", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await createInLastRelease(cluster, async (old) => {
+      await old.call("PUT", "", {});
+      await settled(old.node.core.topics.setOptions("/jobs", { options: { compact: true }, retention: {} }));
+    });
+    expect((await queue.describe()).trim).toBe(false);
   });
 
   test("goes on trimming a source that it has not created", async () => {

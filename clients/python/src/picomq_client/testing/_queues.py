@@ -36,18 +36,23 @@ def restore_settings(client: Client, saved: Mapping[str, QueueSettings]) -> None
 
 
 def empty_queues(client: Client) -> None:
-    for name, settings in settings_by_queue(client).items():
+    queues = settings_by_queue(client)
+    queue_by_source = {settings.source: name for name, settings in queues.items()}
+    for name, settings in queues.items():
         queue = client.queue(name)
         # The schedules go first, or a tick could follow the purge.
         for schedule in list(queue.schedules()):
             queue.unschedule(schedule.name)
-        with _unprotected(client._transport, settings.source), _unprotected(client._transport, settings.dead_letters):
+        letters_queue = queue_by_source.get(settings.dead_letters)
+        with _unprotected(client, settings.source, name), _unprotected(client, settings.dead_letters, letters_queue):
             queue.purge()
             queue.purge(dead=True)
 
 
 @contextlib.contextmanager
-def _unprotected(transport: Transport, stream: str) -> Iterator[None]:
+def _unprotected(client: Client, stream: str, queue: str | None) -> Iterator[None]:
+    """`queue` reads the stream. The protection returns through it, because protecting the stream itself would end the queue's trimming."""
+    transport = client._transport
     path = f"/_streams{stream_path(stream)}"
     if not _is_protected(transport, path):
         yield
@@ -56,7 +61,10 @@ def _unprotected(transport: Transport, stream: str) -> Iterator[None]:
     try:
         yield
     finally:
-        _set_protection(transport, path, protected=True)
+        if queue is None:
+            _set_protection(transport, path, protected=True)
+        else:
+            client.queue(queue).update_settings(protected=True)
 
 
 def _is_protected(transport: Transport, path: str) -> bool:
