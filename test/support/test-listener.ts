@@ -65,6 +65,7 @@ export function testContext(
       authorizedBy: () => fakeService("queues", { requireErrorsOf: async () => {} }),
       revealOutput: () => null,
       checkStreamCreation: () => {},
+      givenRetentionOptions: () => ({}),
       outputs: fakeService("outputs", { isOutput: () => false, prefixes: () => [], listedPrefixes: () => [], followNames: async () => {} }),
     }),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
