@@ -34,7 +34,7 @@ const quick: Stage = [
   firstTierTests("Kafka and SQS", ["test/api", "!test/api/http"], 300, 8),
   firstTierTests("HTTP protocols", ["test/api/http", "test/wire"], 300, 8),
   firstTierTests("node", ["test/node"], 300, 8),
-  firstTierTests("engine", ["test/engine"], 700, 8),
+  firstTierTests("engine", ["test/engine"], 500, 8),
   firstTierTests(
     "metadata, stores and the rest",
     ["test", "!test/api", "!test/cli", "!test/client", "!test/engine", "!test/node", "!test/services", "!test/wire"],
@@ -72,7 +72,7 @@ const processes: Stage = [
   onChangeOf(PATHS.python, tuned(program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30))),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 25, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
-  secondTierTests("slower tests of the client and the command line", ["test/client", "test/cli"], 1000, 15),
+  secondTierTests("slower tests of the client and the command line", ["test/client", "test/cli"], 2400, 15),
   secondTierTests(
     "slower tests of the docs and the rest",
     ["test", "!test/api", "!test/cli", "!test/client", "!test/e2e", "!test/engine", "!test/io", "!test/node", "!test/services"],
@@ -81,7 +81,7 @@ const processes: Stage = [
   ),
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 25),
   secondTierTests("slower tests of the node and its stores", ["test/node", "test/io"], 500, 40),
-  secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 400, 25),
+  secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 2500, 25),
   program("bad days with 256 MiB", BAD_DAYS, seedFlags(SHORT_BAD_DAYS), 3, 15),
   secondTierTests("slower tests of the protocols", ["test/api"], 300, 15),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),

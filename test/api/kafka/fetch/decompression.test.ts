@@ -1,4 +1,4 @@
-/** `--no-kafka-decompress`. The default for each kind of consumer is tested in `../data/wrapped.test.ts`. */
+/** `--no-kafka-decompress`. The default for each kind of consumer is tested in `../data/wrapped.ci.test.ts`. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { CompressionCodecs, CompressionTypes, Kafka, logLevel } from "kafkajs";
 import { ATTRIBUTES_AT } from "../../../../src/engine/kafka-batch/batch-format.ts";

@@ -1,4 +1,4 @@
-/** What an opened backup serves, and what it reports if a part is missing. `harmless.test.ts` has what it must not do. */
+/** What an opened backup serves, and what it reports if a part is missing. `harmless.ci.test.ts` has what it must not do. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import fs from "node:fs";
 import { messageOf } from "../../../../src/lib/errors.ts";

@@ -1,4 +1,4 @@
-/** The memory that a merge holds. `table-committer.test.ts` and `upkeep.test.ts` check its results. */
+/** The memory that a merge holds. `table-committer.ci.test.ts` and `upkeep.test.ts` check its results. */
 import { expect, spyOn, test } from "bun:test";
 import { MIB } from "../../../../src/lib/units.ts";
 import { EncodingPriority } from "../../../../src/services/export/formats/encoding-priority.ts";
