@@ -501,8 +501,8 @@ test("transfer and stream pass --segment on, and print it after the topic's name
   });
   expect((await runAgainst(source, ["stream", "/orders", "--segment", "3"])).output).toStartWith("name=/orders segment=3 id=");
   expect(requests).toEqual([
-    ["/orders", 3],
-    ["/orders", 3],
+    ["/orders", 3, null],
+    ["/orders", 3, null],
   ]);
   expect((await runAgainst(source, ["stream", "/orders", "--segment", "x"])).exitCode).toBe(2);
 });
