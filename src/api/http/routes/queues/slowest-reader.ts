@@ -30,10 +30,11 @@ export async function readerNameDocument(
 
 async function mayName(groups: GroupService, grant: Grant, reader: ReaderName): Promise<boolean> {
   if (reader.kind === "subscription") return mayViewConsumersUnder(grant, `${reader.root}/`);
-  if (mayViewConsumersUnder(grant, "/")) return true;
   try {
     // The group reads the source, so that alone does not make it one of the token's groups.
-    const filter: GroupFilter = { prefix: reader.name, accepts: (group, streams) => mayViewWholeGroup(grant, group, streams) };
+    const seesAll = mayViewConsumersUnder(grant, "/");
+    const accepts: GroupFilter["accepts"] = seesAll ? null : (group, streams) => mayViewWholeGroup(grant, group, streams);
+    const filter: GroupFilter = { prefix: reader.name, accepts };
     const page = await groups.list(filter, null, 1);
     return page.groups[0] === reader.name;
   } catch (error) {
