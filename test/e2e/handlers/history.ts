@@ -126,7 +126,9 @@ export class History {
     };
     return this.openLeavesThatMatter(events).some(({ op, name }) => {
       const later = events.slice(events.findIndex((event) => event.type === "call" && event.name === name));
-      return op === "step" && hasRun(name, this) && !ofType(later, "run").some((run) => run.name === name) && later.some(endsWait);
+      // After a kill, the next worker cannot know whether the step had started.
+      const mayHaveRun = hasRun(name, this) || (this.case.killAfterMs !== undefined && this.deliveries.length > 1);
+      return op === "step" && mayHaveRun && !ofType(later, "run").some((run) => run.name === name) && later.some(endsWait);
     });
   }
 

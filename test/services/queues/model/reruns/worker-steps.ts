@@ -98,8 +98,10 @@ function parentsOf(session, job) {
   return session.jobs.filter((each) => each.state !== "done" && session.childrenOf(each.records).includes(job));
 }
 
+/** A redriven parent that has a wait may have gone on without its children. `../calls/dead-parents.ts` has the exact rule. */
 function mayWait(session, job) {
-  return parentsOf(session, job).some((parent) => parent.state === "dead" || mayWait(session, parent));
+  const mayHaveGoneOn = ({ hasDied, records }) => hasDied && records.some(({ type }) => type === "wait" || type === "sleep");
+  return parentsOf(session, job).some((parent) => parent.state === "dead" || mayHaveGoneOn(parent) || mayWait(session, parent));
 }
 
 /** A job that has died may have been redriven since the death of its parent, and then starts. */
