@@ -178,7 +178,14 @@ describeOnPostgres("the outbox's trigger", (server) => {
     await relay.pollUntil("it warns", () => warnings().length > 0);
     // The relay's clock stands still, so the listener is the first to connect again, as it may be after a restart of the database.
     await application.sql`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = ${role}`;
-    await eventually("the listener has the connection", () => relay.wakeCount > 0, WAIT_MS);
+    // A poll that was in flight may have connected again first, so its connection is ended too.
+    const listenerHasConnection = async () => {
+      if (relay.wakeCount > 0) return true;
+      await application.sql`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+        WHERE usename = ${role} AND query NOT ILIKE 'listen%' AND backend_start < now() - interval '3 seconds'`;
+      return false;
+    };
+    await eventually("the listener has the connection", listenerHasConnection, WAIT_MS);
     await relay.sendByPoll("after");
     expect(await stage.bodies("/a")).toEqual(["before", "after"]);
     expect(warnings()).toEqual([expect.stringContaining("too many connections")]);
