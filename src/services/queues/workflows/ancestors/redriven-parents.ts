@@ -10,8 +10,6 @@
  */
 import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { QueueContext } from "../../core/context.ts";
-import { isPrivateStream } from "../../core/context.ts";
-import { PRIVATE_SEGMENT_ID } from "../../definitions/private-jobs.ts";
 import type { Found } from "../../jobs/jobs.ts";
 import type { Entry } from "../../state/entries/entry.ts";
 import type { ChildCanceller } from "../children/child-canceller.ts";
@@ -38,9 +36,7 @@ export class RedrivenParents {
   async fateOf(first: JobOrigin, found: Found): Promise<Fate> {
     const { streams, canceller, abandonedChildren } = this.deps;
     const { streamId, offset, record, job } = found;
-    // The new job of a rerun is outside the source from the start. While it is at that first record, it has never died.
-    const isAtFirstRecord = first.segmentId === PRIVATE_SEGMENT_ID && first.offset === offset && isPrivateStream(this.context, streamId);
-    if (record === null || isAtFirstRecord || canceller.redriveTimeOf(found) === null) return ALIVE;
+    if (record === null || canceller.redriveTimeOf(found) === null) return ALIVE;
     const entry = this.context.state.entries.find(streamId, offset);
     if (entry !== undefined && this.#mayAwaitChildren(entry)) return ALIVE;
     const stream = streams.nameOf(first);

@@ -98,9 +98,13 @@ function parentsOf(session, job) {
   return session.jobs.filter((each) => each.state !== "done" && session.childrenOf(each.records).includes(job));
 }
 
-/** A redriven parent that has a wait may have gone on without its children. `../calls/dead-parents.ts` has the exact rule. */
+/**
+ * A redriven or rerun parent may have gone on without its children if it has a wait, or has begun something before it had any result.
+ * `../calls/dead-parents.ts` has the exact rule.
+ */
 function mayWait(session, job) {
-  const mayHaveGoneOn = ({ hasDied, records }) => hasDied && records.some(({ type }) => type === "wait" || type === "sleep");
+  const mayRace = ({ type, seen }, at) => type === "wait" || type === "sleep" || (seen === 0 && at > 0);
+  const mayHaveGoneOn = ({ hasDied, records }) => hasDied && records.some(mayRace);
   return parentsOf(session, job).some((parent) => parent.state === "dead" || mayHaveGoneOn(parent) || mayWait(session, parent));
 }
 
