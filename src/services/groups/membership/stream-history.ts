@@ -1,7 +1,7 @@
 /**
  * What a group remembers of its streams, so that one token cannot take a right from another by adding a stream (`token-guard.ts`):
- * - Its *original streams* are those that it had when it first admitted a token that lacked one of them. They tell whose group it is.
- * - An *earlier subscription* is all that its members read before one of them added a stream. A token that covers one could join then, and
+ * - Its original streams are those that it had when it first admitted a token that lacked one of them. They tell whose group it is.
+ * - An earlier subscription is all that its members read before one of them added a stream. A token that covers one could join then, and
  *   so may join again.
  *
  * Changes are stored with the group's next record.

@@ -1,5 +1,5 @@
 /**
- * The stored form of private jobs. A private job repeats an earlier one, as after a rerun, and so is no new event. It is kept out of the
+ * The stored form of private jobs. A private job repeats an earlier one, as after a rerun. It is not a new event. It is kept out of the
  * source, where tables, groups and other queues would count it again. Pure.
  *
  * A queue's private jobs are the records of the hidden stream `private {queue id in base 36}-0`. Each has the form of a dead letter, and

@@ -101,7 +101,7 @@ function lacksKeptSteps({ metadata }: RestoreCheckDeps, { log, state }: LoadedSt
   return hasFewerRecords(metadata.view, state, stepStreamName(log.streamId, replacement), keptCount);
 }
 
-/** Returns null if the dead letter is lost too, or if the stream rejects the record for good. A temporary failure throws. */
+/** Returns null if the dead letter is lost too, or if the stream permanently rejects the record. A temporary failure throws. */
 async function appendAgain(deps: RestoreCheckDeps, { log, state }: LoadedState, row: RerunRow, nowMs: number): Promise<Appended | null> {
   const [letter] = await readSurvivingRecords(deps, row.letter.streamId, [row.letter.offset]);
   const dead = letter === undefined ? null : fromDeadLetter(letter);

@@ -3,8 +3,8 @@
  * on without them (`../children/failed-calls.ts`). Say a payment has died, and its parent has released the stock. A redrive would charge the
  * card, and the order would stay unpaid.
  *
- * A dead job whose id a newer job has taken counts as abandoned too, even if it is no child (`jobs/id-takeovers.ts`). So do its descendants,
- * whose work the newer job repeats.
+ * A dead job whose id a newer job has taken counts as abandoned too, even if it is not a child (`jobs/id-takeovers.ts`). So do its
+ * descendants, whose work the newer job repeats.
  *
  * The children's queue asks the parents' queue, which reads the parents' steps, and asks in turn about their own parents.
  */
