@@ -92,7 +92,7 @@ test("the log names the job's own queue, its reference and its fate, with only t
   await scene.client.work(["urgent", "jobs"], renderInvoice, { signal: stopping.signal });
 
   const { ref } = await scene.job.describe();
-  const frame = expect.stringMatching(/^ +at renderInvoice .*last-attempt\.test\.ts:\d+/);
+  const frame = expect.stringMatching(/^ +at renderInvoice .*last-attempt\.ci\.test\.ts:\d+/);
   expect(warn.mock.calls.map(([text]) => text.split("\n"))).toEqual([
     [`queue jobs: attempt 1 of job ${ref} failed, and the job will be retried: no template`, frame],
     [`queue jobs: attempt 2 of job ${ref} failed, and the job becomes a dead letter: no template`, frame],
@@ -107,7 +107,7 @@ test("the log names a failed step, and says what becomes of it and of the job", 
   }
   await scene.workToEnd((job: QueueMessage) => job.step("ship", ship));
   const { ref } = await scene.job.describe();
-  const frame = expect.stringMatching(/^ +at ship .*last-attempt\.test\.ts:\d+/);
+  const frame = expect.stringMatching(/^ +at ship .*last-attempt\.ci\.test\.ts:\d+/);
   expect(warn.mock.calls.map(([text]) => text.split("\n").slice(0, 2))).toEqual([
     [`queue jobs: attempt 1 of step "ship" in job ${ref} failed, and the step will be retried: no carrier`, frame],
     [`queue jobs: attempt 2 of step "ship" in job ${ref} failed, and the step is not tried again: no carrier`, frame],
