@@ -181,6 +181,8 @@ describeOnPostgres("the outbox's trigger", (server) => {
     // A poll that was in flight may have connected again first, so its connection is ended too.
     const listenerHasConnection = async () => {
       if (relay.wakeCount > 0) return true;
+      // A poll that has lost its connection stops the listener, and only a later poll starts it again.
+      if (relay.listens.at(-1).aborted) await relay.clock.advance(POLL_MS);
       await application.sql`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
         WHERE usename = ${role} AND query NOT ILIKE 'listen%' AND backend_start < now() - interval '3 seconds'`;
       return false;
