@@ -3,7 +3,7 @@
 import json
 
 from confluent_kafka import Consumer, Producer
-from harness import INPUT, count, load_events, run_task, tally
+from harness import INPUT, bodies, count, load_events, run_task, tally
 
 BATCH_EVENTS = 1000
 
@@ -19,13 +19,26 @@ def produce() -> None:
     count(events)
 
 
-def consume() -> None:
+def subscribe() -> Consumer:
     consumer = Consumer({**settings, "group.id": INPUT["name"], "auto.offset.reset": "earliest", "fetch.queue.backoff.ms": 10})
     consumer.subscribe([INPUT["name"]])
+    return consumer
+
+
+def consume() -> None:
+    consumer = subscribe()
     while tally["count"] < len(events):
         for message in consumer.consume(BATCH_EVENTS, timeout=0.1):
             count([json.loads(message.value())])
     consumer.close()
 
 
-run_task(produce, consume)
+def read_bodies() -> None:
+    consumer = subscribe()
+    while len(bodies) < len(events):
+        for message in consumer.consume(BATCH_EVENTS, timeout=0.1):
+            bodies.append(message.value())
+    consumer.close()
+
+
+run_task(produce, consume, read_bodies)

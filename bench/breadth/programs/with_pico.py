@@ -1,6 +1,8 @@
 """The tasks of the Python client."""
 
-from harness import INPUT, count, load_events, run_task
+import asyncio
+
+from harness import INPUT, bodies, count, load_events, run_task
 
 from picomq_client import Client, Job
 
@@ -22,6 +24,19 @@ def consume() -> None:
         count([record.json()])
 
 
+def read_bodies() -> None:
+    for record in stream.read():
+        bodies.append(record.body)
+
+
+def read_bodies_async() -> None:
+    async def read() -> None:
+        async for record in stream.read():
+            bodies.append(record.body)
+
+    asyncio.run(read())
+
+
 def jobs() -> None:
     queue.send_many(events)
     queue.work(lambda job: count([job.json()]), concurrency=CONCURRENCY, until_empty=True)
@@ -38,4 +53,4 @@ def long_workflows() -> None:
     queue.work(handle, concurrency=CONCURRENCY, until_empty=True)
 
 
-run_task(produce, consume, jobs, long_workflows)
+run_task(produce, consume, read_bodies, read_bodies_async, jobs, long_workflows)

@@ -20,11 +20,19 @@ const LONG_WORKFLOW_STEPS = 900;
 
 const STEPS: Work = { name: "Bun: steps", size: 20_000, run: (trial) => measureOnQueue(trial, "Bun", "steps") };
 
+const CONFLUENT_BODIES: Work = {
+  name: CONFLUENT.name,
+  size: EVENT_COUNT,
+  run: (trial) => measureBodies(trial, CONFLUENT.program, "read_bodies"),
+};
+
 export const CLIENT_ROWS: readonly Row[] = [
   ...(["Node", "Bun"] as const).flatMap((runtime) => [importRow(runtime), produceRow(runtime), consumeRow(runtime, "a group's records")]),
   importRow("Python"),
   { ...produceRow("Python"), requestsMax: 5, needs: "key=lambda" },
   consumeRow("Python", "a topic's records"),
+  bodiesRow("a stream's bodies", "read_bodies"),
+  bodiesRow("a stream's bodies, async", "read_bodies_async"),
   { name: "Node: jobs", unit: "job", size: 50_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Node", "jobs") },
   { name: "Python: jobs", unit: "job", size: 10_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Python", "jobs") },
   { name: "Bun: results", unit: "job", size: 10_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Bun", "results") },
@@ -73,6 +81,17 @@ function consumeRow(runtime: Runtime, title: string): Row {
   };
   const floor = { name: PEERS[runtime].name, size: EVENT_COUNT, run: runWith(PEERS[runtime].program) };
   return { name: `${runtime}: ${title}`, unit: "event", size: EVENT_COUNT, measure: BOTH, floor, run: runWith("with_pico") };
+}
+
+/** The Python client's own cost of reading, without the server's, and without that of parsing the events. */
+function bodiesRow(title: string, task: string): Row {
+  const run = (trial: Trial) => measureBodies(trial, "with_pico", task);
+  return { name: `Python: ${title}`, unit: "event", size: EVENT_COUNT, measure: "client µs", floor: CONFLUENT_BODIES, run };
+}
+
+async function measureBodies(trial: Trial, program: string, task: string): Promise<Cost> {
+  await trial.fillStream();
+  return trial.measureTask("Python", program, task);
 }
 
 /** Each workflow ends with ten sleeps, after each of which all its steps are replayed. */

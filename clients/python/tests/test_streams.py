@@ -1,7 +1,6 @@
 """Appends, reads and payloads."""
 
 import asyncio
-import hashlib
 import os
 import threading
 import time
@@ -11,6 +10,7 @@ import pytest
 import urllib3
 
 from picomq_client import Client, PicoError, _payload
+from support.payloads import append_payload
 from support.proxy import DROP, LOSE_RESPONSE, PASS, first, respond
 
 
@@ -241,13 +241,6 @@ def test_an_append_whose_response_is_lost_is_stored_once(start_proxy, stream):
     assert appender.append("once", create=True) is None
     assert appender.append("next") == 1
     assert texts(stream.read()) == ["once", "next"]
-
-
-def append_payload(node, path, data):
-    description = {"stream": path, "size": len(data), "sha256": hashlib.sha256(data).hexdigest(), "contentType": "image/png"}
-    reservation = node.request("POST", "/_sys/payloads", description).json()
-    assert urllib3.request("PUT", reservation["upload"]["url"], body=data, headers=reservation["upload"]["headers"]).status == 200
-    node.request("POST", path, headers={"pico-payload": reservation["ticket"]})
 
 
 def test_a_handler_downloads_a_payload_in_parts_through_a_broken_connection(node, start_proxy, queue, tmp_path, monkeypatch):

@@ -35,6 +35,7 @@ class Record(HasBody[Body_co]):
     """
 
     def __init__(self, transport: Transport, document: Document) -> None:
+        # `decode_page` sets the same attributes from a binary page.
         self.seq: int = document["seq"]
         self.segment: int | None = document.get("segment")
         self.timestamp: float = document["timestamp"] / 1000
