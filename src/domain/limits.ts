@@ -103,6 +103,8 @@ export const FILES_INTERVAL_MS_DEFAULT = 300_000;
 export const FILES_INTERVAL_MS_MIN = 1000;
 /** A file ends at midnight anyway. */
 export const FILES_INTERVAL_MS_MAX = 86_400_000;
+/** A hundred years. A larger number is probably in another unit. */
+export const TABLE_RETENTION_DAYS_MAX = 36_500;
 
 export const SUBSCRIPTION_ID_BYTES_MAX = 255;
 export const SUBSCRIPTION_LEASE_MS_MIN = 1000;

@@ -14,6 +14,7 @@ import {
   FILES_INTERVAL_MS_MIN,
   KAFKA_BATCH_BYTES_DEFAULT,
   PARTITIONS_MAX,
+  TABLE_RETENTION_DAYS_MAX,
   TOPIC_SEGMENTS_MAX,
 } from "../domain/limits.ts";
 import { MIB } from "../lib/units.ts";
@@ -257,6 +258,19 @@ export const STREAM_SETTINGS = {
       help: "end each file this long after its first record, from 1s to 24h",
       problem: "is not a duration from 1s to 24h; use a number with s, m or h, such as 1m",
     },
+  },
+  tableRetentionDays: {
+    section: "table",
+    type: { kind: "number", min: 1, max: TABLE_RETENTION_DAYS_MAX },
+    default: null,
+    since: 18,
+    description: "The table loses the rows that were appended on a day, in UTC, this many days after that day has ended",
+    flag: {
+      name: "--table-retention-days",
+      help: "delete the table's rows that were appended more than this many whole days ago; none for no limit",
+      problem: `is not a number of days; use a whole number from 1 to ${TABLE_RETENTION_DAYS_MAX} without a unit, such as 90`,
+    },
+    kafka: { name: "pico.table.retention.days", isOwn: true },
   },
   columns: {
     section: "columns",

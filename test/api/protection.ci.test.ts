@@ -57,7 +57,7 @@ describe.each([1, 2])("a protected topic of %i partitions", (partitions) => {
 
   test("refuses the settings that remove records, and then changes nothing else either", async () => {
     const { topic } = await createProtected("settings");
-    for (const change of [{ retentionMs: 1000 }, { retentionBytes: 1000 }, { compact: true }]) {
+    for (const change of [{ retentionMs: 1000 }, { retentionBytes: 1000 }, { compact: true }, { tableRetentionDays: 90 }]) {
       expect(await errorOf(topic.updateSettings({ ...change, contentType: "text/plain" }))).toMatchObject(REFUSED);
     }
     const longer = await topic.updateSettings({ retentionMs: 2 * DAY_MS });
@@ -71,6 +71,7 @@ describe.each([1, 2])("a protected topic of %i partitions", (partitions) => {
     const trimmed = await kafka.request("DeleteRecords", 2, { topics: [{ name, partitions: [{ partitionIndex: 0, offset: -1 }] }] });
     expect(trimmed.topics).toMatchObject([{ partitions: [{ errorCode: ERROR_CODES.POLICY_VIOLATION }] }]);
     expect(await alterConfigs(name, { "retention.ms": "1000" })).toMatchObject(refused);
+    expect(await alterConfigs(name, { "pico.table.retention.days": "90" })).toMatchObject(refused);
     expect(await alterConfigs(name, { "cleanup.policy": "compact" }, true)).toMatchObject(refused);
     expect(await alterConfigs(name, { "pico.protected": "false" })).toMatchObject({ errorCode: 0 });
     expect((await kafka.request("DeleteTopics", 5, { topicNames: [name] })).responses).toMatchObject([{ errorCode: 0 }]);

@@ -2,7 +2,7 @@
 import { formatCount, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { previewRetention } from "../topic/api.js";
-import { compactsMore, limitsOf, shortensRetention } from "./retention.js";
+import { compactsMore, limitsOf, shortensRetention, shortensTableRetention } from "./retention.js";
 
 export const GROWTH_TEXT =
   "Most keys move to another partition, so their new records are not ordered after their old ones. Partitions cannot be removed.";
@@ -12,6 +12,7 @@ export async function consequencesOf(name, before, after) {
   return [
     shortensRetention(before, after) && (await describeRetention(name, after)),
     compactsMore(before, after) && (await describeCompaction(name)),
+    shortensTableRetention(before, after) && describeTableRetention(after),
     after.partitions > before.partitions && GROWTH_TEXT,
     after.contentType !== before.contentType && "The content type cannot be changed again.",
     before.protected && !after.protected && "Without its protection, it can be trimmed and deleted, and its queues can be purged.",
@@ -30,6 +31,11 @@ async function describeRetention(name, settings) {
   } catch (error) {
     return `${future}The new retention removes records, which cannot be undone. They could not be counted: ${errorMessage(error)}.`;
   }
+}
+
+function describeTableRetention({ tableRetentionDays }) {
+  const age = formatNumberOf(tableRetentionDays, "whole day");
+  return `From now on, its table loses the rows that were appended more than ${age} ago, which cannot be undone.`;
 }
 
 async function describeCompaction(name) {

@@ -14,7 +14,7 @@ export function limitsOf({ compact, compactRetention, retentionMs, retentionByte
   return compact && compactRetention === "ignore" ? { ms: null, bytes: null } : { ms: retentionMs, bytes: retentionBytes };
 }
 
-/** Takes all settings before and after a change. These are the changes that the server refuses for a protected stream. */
+/** Takes all settings before and after a change. The server refuses these changes for a protected stream. */
 export function removesRecords(before, after) {
   return shortensRetention(before, after) || compactsMore(before, after);
 }
@@ -22,6 +22,10 @@ export function removesRecords(before, after) {
 export function shortensRetention(before, after) {
   const [from, to] = [limitsOf(before), limitsOf(after)];
   return isLower(from.ms, to.ms) || isLower(from.bytes, to.bytes);
+}
+
+export function shortensTableRetention(before, after) {
+  return isLower(before.tableRetentionDays, after.tableRetentionDays);
 }
 
 export function compactsMore(before, after) {

@@ -1,14 +1,19 @@
 /** Repeats a new retention in words, because a mistaken unit deletes records: `6m` is six minutes, not six months. */
 import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
+import { formatCount } from "../../lib/format-count.ts";
 import { RETENTION_SETTINGS } from "../../wire/stream-settings.ts";
 import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { formatSize, spellDuration } from "../framework/quantities.ts";
 
-type Settings = Pick<TopicSettingsChanges, "retentionMs" | "compact" | "compactRetention">;
+type Settings = Pick<TopicSettingsChanges, "retentionMs" | "compact" | "compactRetention" | "tableRetentionDays">;
 
 /** `changes` are the settings that the command has set, and `settings` are those that the stream has now. */
 export function noteRetention(self: ProgramProcess, name: string, changes: Settings, settings: Settings): void {
+  if (typeof changes.tableRetentionDays === "number") {
+    const age = formatCount(changes.tableRetentionDays, "whole day");
+    printNote(self, `retention deletes the rows of the table of ${name} that were appended more than ${age} ago`);
+  }
   if (describeLimits(changes).length === 0) return;
   const limits = describeLimits(settings);
   const exemption =

@@ -92,6 +92,7 @@ function removalsOf(before: StreamSettings, after: StreamSettings): string[] {
   };
   const limitsOf = (settings: StreamSettings): Readonly<Record<string, number | null>> => retentionInForce(settings) ?? {};
   for (const { name, key = name } of RETENTION_SETTINGS) noteIfLower(name, limitsOf(before)[key] ?? null, limitsOf(after)[key] ?? null);
+  noteIfLower("tableRetentionDays", optionOf(before, "tableRetentionDays"), optionOf(after, "tableRetentionDays"));
   if (!isCompacted(after)) return removals;
   if (!isCompacted(before)) return [...removals, "compact from false to true"];
   for (const setting of COMPACTION_DELAYS) noteIfLower(setting, optionOf(before, setting), optionOf(after, setting));

@@ -138,6 +138,7 @@ describe("a stream or topic", () => {
     { setting: "mergeAfterMs", to: 700_000, headers: ELASTIC },
     { setting: "files", to: "parquet" },
     { setting: "filesIntervalMs", to: 70_000, headers: { "pico-files": "parquet" } },
+    { setting: "tableRetentionDays", to: 90 },
     { setting: "columns", to: [{ name: "total", type: "long" }], headers: { "pico-files": "parquet" } },
   ];
 

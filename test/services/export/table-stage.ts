@@ -90,6 +90,7 @@ export async function startTableStage({
     registry,
     sql: deps.sql,
     objects: deps.store,
+    settings: deps.settings,
     core: await startMemoryCore(clock, deps),
     createStream: (name: string) => settled(stage.core.streams.create({ ...STREAM, name })),
     append: (...bodies: readonly Body[]): Promise<void> => stage.appendTo("/s", ...bodies),
@@ -117,11 +118,18 @@ export async function startTableStage({
     flush: () => stage.wait(stage.core.files.flush("/s", signal)),
     configure: (change: FilesChange) => settled(stage.core.files.configure("/s", change)),
     setColumns: (columns: string, isBackfill = false) => settled(stage.core.files.setColumns("/s", readColumns(columns), isBackfill)),
+    setRetentionDays: (days: number | null) =>
+      settled(stage.core.topics.setOptions("/s", { options: { tableRetentionDays: days }, retention: {} })),
     status: () => settled(stage.core.files.status("/s")),
     async restart(whileStopped?: () => unknown): Promise<void> {
       await stage.wait(stage.core.stop());
       await whileStopped?.();
       stage.core = await startMemoryCore(clock, deps);
+    },
+    /** Lets a long time pass while the node is stopped, and then five seconds in which it does what has fallen due. */
+    async skip(durationMs: number): Promise<void> {
+      await stage.restart(() => clock.stall(durationMs));
+      await clock.advance(5000);
     },
     table(): Table {
       const { metadata } = stage.core;

@@ -20,7 +20,7 @@ export interface Protection {
   readonly protected: boolean;
 }
 
-/** The settings of a stream or topic for compaction, schemas, protection and Kafka producers. */
+/** The settings of a stream or topic for compaction, schemas, protection, Kafka producers and its table. */
 export interface StreamOptions extends Compaction, RecordFormats, Protection {
   /** The context of the schema registry from which the records have their ids, or `.` for its default. Null by default. */
   readonly schemaContext: string | null;
@@ -42,6 +42,8 @@ export interface StreamOptions extends Compaction, RecordFormats, Protection {
   readonly kafkaTimestampType: "CreateTime" | "LogAppendTime";
   /** How far event times, which are Kafka's timestamps, may be ahead of the server's clock. An hour by default. */
   readonly kafkaTimestampAheadMs: number;
+  /** The table loses the rows that were appended on a day, in UTC, this many days after that day has ended. Null, the default, for no limit. */
+  readonly tableRetentionDays: number | null;
 }
 
 /** An absent member keeps its value, and null restores its default. */

@@ -34,6 +34,14 @@ export function expiryAtMs({ snapshots }: TableVersion): number {
   return snapshots.length > 1 ? (snapshots.at(-1)?.["timestamp-ms"] ?? 0) + SNAPSHOT_KEPT_MS : Number.POSITIVE_INFINITY;
 }
 
+/**
+ * The files that a snapshot has removed are deleted when it expires, which takes a later snapshot. Returns whether a table without new rows
+ * needs an empty one for that.
+ */
+export function needsSuccessor(current: Snapshot, nowMs: number): boolean {
+  return "deleted-data-files" in current.summary && nowMs >= current["timestamp-ms"] + SNAPSHOT_KEPT_MS;
+}
+
 /** Returns the day that is finished first, which may be in the future. Null if every day is merged. */
 export function nextDayToMerge(
   { unmergedDays }: TableVersion,

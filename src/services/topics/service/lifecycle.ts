@@ -123,6 +123,7 @@ export class TopicLifecycle {
   async reviewChange(name: string, change: SettingsUpdate): Promise<ChangeEffects> {
     const { metadata } = this.deps;
     await refreshView(metadata);
+    requireSettings(metadata.view, OPTION_SETTINGS, change.options ?? {});
     const settings = settingsOfName(metadata.view, name);
     return settings === null ? NO_EFFECTS : checkSettingsChange(name, settings, change);
   }
@@ -130,7 +131,6 @@ export class TopicLifecycle {
   async setOptions(name: string, { options = {}, retention }: Pick<TopicChange, "options" | "retention">): Promise<StreamSettings | null> {
     if (Object.keys(options).length === 0) return null;
     await this.reviewChange(name, { options, retention });
-    requireSettings(this.deps.metadata.view, OPTION_SETTINGS, options);
     const outcome = await this.#propose({ type: "set_options", scopeId: this.#scopeOf(name).scopeId, options, retention }, name);
     if (outcome.applied) return this.#scopeOf(name).settings;
     if (outcome.code === "topic_state") throw elasticNotCompacted();
