@@ -41,7 +41,9 @@ test.each([
   const name = `/${kind}`;
   await create(name, bodies);
   const { output } = await succeed(`topic set ${name} --files iceberg --columns auto`);
-  expect(output).toContain(`columns=${path}:string,${path.replace("@type", "amount")}:long\n`);
+  // The schemas with titles declare no fields, so the type is a guess.
+  const type = kind === "titles" ? "decimal(29,9)" : "long";
+  expect(output).toContain(`columns=${path}:string,${path.replace("@type", "amount")}:${type}\n`);
   expect(await offsetsOf(name, `--where .${path}=Deposit`)).toEqual([0]);
   expect(await offsetsOf(name, `--where .${path}=bank.Withdrawal`)).toEqual([1]);
   expect(await offsetsOf(name, `--where .${path}!=Deposit --where .${path.replace("@type", "amount")}=5`)).toEqual([1]);

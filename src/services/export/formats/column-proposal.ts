@@ -30,7 +30,7 @@ const NAME_LENGTH_MAX = 120;
 const TIME_NAME = /(?:^|[^a-z])(?:at|ts|time|timestamp|datetime|date|epoch|created|updated)(?:[^a-z]?(?:(ms|us|ns)|s|millis|utc))?$/;
 const DURATION_NAME = /(?:^|[^a-z])(?:cpu|elapsed|duration|latency|response|total|wait)[^a-z]?time/;
 /**
- * For the whole numbers of plain files. It leaves digits free, so that engines can read it together with `decimal(38,18)`, to which it
+ * For whole numbers. It leaves digits free, so that engines can read plain files with it together with `decimal(38,18)`, to which it
  * can widen. DuckDB would round that to nine digits after the point beside a `decimal(38,9)`.
  */
 const WIDE_WHOLE_TYPE = "decimal(29,9)";
@@ -81,14 +81,13 @@ export function scaleOf(values: readonly string[]): number {
 }
 
 /**
- * Leaves out the fields of the `existing` columns. `schemaFields` are those of the bodies' schemas. Only a table is rewritten when a
- * column widens. Plain files then differ in their types, so for those, whole numbers get a type that also holds fractions.
+ * Leaves out the fields of the `existing` columns. `schemaFields` are those of the bodies' schemas. Whole numbers get a type that also
+ * holds fractions, because a change of type makes plain files differ, and stops the readers that follow a table.
  */
 export function proposeColumns(
   bodies: readonly Uint8Array[],
   existing: readonly TypedColumn[],
   schemaFields: readonly DeclaredField[] = [],
-  { isTable }: { readonly isTable: boolean } = { isTable: true },
 ): ColumnProposal {
   const texts = objectsOf(bodies);
   const declared = Map.groupBy(schemaFields, ({ path }) => path);
@@ -119,7 +118,7 @@ export function proposeColumns(
       let name = stem;
       for (let number = 2; isTaken(name.toLowerCase(), path); number++) name = `${stem}_${number}`;
       names.add(name.toLowerCase());
-      return { name, type: declaredTypeOf(declared.get(path) ?? [], values) ?? typeOf(path, values, isTable), path };
+      return { name, type: declaredTypeOf(declared.get(path) ?? [], values) ?? typeOf(path, values), path };
     });
   // An object that is null in the sample is not missing if its own fields are known.
   const knownPaths = [...declared.keys(), ...existing.map(({ path }) => path)];
@@ -210,14 +209,14 @@ function keepsValue(type: ColumnType, json: string): boolean {
   return holdsExactly(type, json);
 }
 
-function typeOf(path: string, sample: readonly string[], isTable: boolean): ColumnType {
+function typeOf(path: string, sample: readonly string[]): ColumnType {
   const values = sample.filter((json) => json !== NOT_FINITE && !isBlank(json));
   const hasNotFinite = sample.includes(NOT_FINITE);
   if (values.length === 0) return hasNotFinite ? "double" : "string";
   if (values.some((json) => json[0] === "{" || json[0] === "[")) return "json";
   if (values.every((json) => holdsExactly("boolean", json))) return "boolean";
   const name = path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
-  const wholeType = isTable || ID_NAME.test(name) ? "long" : WIDE_WHOLE_TYPE;
+  const wholeType = ID_NAME.test(name) ? "long" : WIDE_WHOLE_TYPE;
   const candidates = [...timeTypesOf(name, values), ...numberTypesOf(values, hasNotFinite, wholeType)];
   return candidates.find((type) => values.every((json) => (type === "double" ? suitsDouble(json) : holdsExactly(type, json)))) ?? "string";
 }

@@ -1,6 +1,7 @@
 /** DuckDB, pyarrow and PyIceberg read what `--columns auto` has made of fields with standard names, and of numbers that change their form. */
 import { beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
+import { FIRST_COLUMN_ID } from "../../../../src/metadata/state/table-export.ts";
 import { useFileCommands } from "../../../cli/file-commands.ts";
 import { installPackages, run, runScript } from "../files/python.ts";
 import { installPyIceberg, installReader, READERS } from "./readers.ts";
@@ -68,7 +69,9 @@ test("in a new table, fields keep their names beside the standard columns", asyn
   await append("/fresh", EVENT);
   await succeed("topic set /fresh --files iceberg --columns auto");
   await flush("/fresh");
-  await expectTable("default.fresh", "pico_seq,pico_key,pico_value,date,Key,value,seq", [`0 k ${EVENT} 2001-02-03 sensor 1.5 77`]);
+  await expectTable("default.fresh", "pico_seq,pico_key,pico_value,date,Key,value,seq", [
+    `0 k ${EVENT} 2001-02-03 sensor 1.5 77.000000000`,
+  ]);
   await expectTable("default.fresh", "pico_seq", ["0"], "timestamp < '2002-01-01T00:00:00+00:00'");
   await expectTable("default.fresh", "pico_seq", ["0"], "pico_timestamp > '2020-01-01T00:00:00+00:00'");
 });
@@ -100,6 +103,19 @@ test.each([
   ]);
   expect(await readRows({ table: `default.${name}` }, "item_share")).toEqual(["0.30000000000000004", "1.0"]);
   expect((await client().topic(`/${name}`).flushFiles()).columnNotes).toBeUndefined();
+});
+
+test("a table keeps the field of a whole number when a price arrives, and rewrites nothing", async () => {
+  await succeed("create /prices");
+  await append("/prices", '{"price":10}');
+  await succeed("topic set /prices --files iceberg --columns auto");
+  await flush("/prices");
+  await append("/prices", '{"price":19.99}');
+  await flush("/prices");
+  await expectTable("default.prices", "price", ["10.000000000", "19.990000000"]);
+  const { metadata } = await (await fetch(`${url()}/_sys/iceberg/v1/namespaces/default/tables/prices`)).json();
+  expect(metadata).toMatchObject({ "last-column-id": FIRST_COLUMN_ID });
+  expect(JSON.stringify(metadata)).not.toContain("overwrite");
 });
 
 test("plain files keep one type when whole numbers turn into prices and large ids", async () => {

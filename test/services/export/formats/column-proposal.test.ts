@@ -14,7 +14,7 @@ test.each([
   ["timestamp", "1900000000"],
   ["timestamp_ntz", '"2030-01-31 12:00:00"'],
   ["date", '"2030-01-31"'],
-  ["long", "7"],
+  ["decimal(29,9)", "7"],
   ["double", "9.5"],
   ["decimal(38,9)", "99999999999999.99"],
   ["double", "19.989999999999998"],
@@ -177,11 +177,9 @@ test("the type of an event gets a column even if its fields are too many", () =>
   expect(columns[0]).toEqual({ name: "type", path: "@type", type: "string" });
 });
 
-test("for plain files, whole numbers get a type that holds fractions, unless they are ids", () => {
+test("whole numbers get a type that holds fractions, unless they are ids", () => {
   const body = Buffer.from('{"id":1,"userId":2,"order":{"id":3,"paid":4},"hash":18446744073709551616}');
-  const typesFor = (isTable: boolean) => proposeColumns([body], [], [], { isTable }).columns.map(({ type }) => type);
-  expect(typesFor(false)).toEqual(["long", "long", "long", "decimal(29,9)", "string"]);
-  expect(typesFor(true)).toEqual(["long", "long", "long", "long", "string"]);
+  expect(proposeColumns([body], []).columns.map(({ type }) => type)).toEqual(["long", "long", "long", "decimal(29,9)", "string"]);
 });
 
 test("a field is not given the name that a standard column may need", () => {

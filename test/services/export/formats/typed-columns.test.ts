@@ -178,14 +178,14 @@ test.each([
   [
     "no duration for a time",
     ['{"cpu_time_ns":1900000000,"timeUs":1900000000,"time_ms":1900000000000}'],
-    "cpu_time_ns:long,timeUs:long,time_ms:timestamp",
+    "cpu_time_ns:decimal(29,9),timeUs:decimal(29,9),time_ms:timestamp",
   ],
   [
     "the type of the other values if pandas has written NaN",
     ['{"at":NaN,"ok":NaN,"x":NaN}', '{"at":1900000000,"ok":true}'],
     "at:timestamp,ok:boolean,x:double",
   ],
-  ["the name id for the field id", ['{"_id":"65f0","ID":1,"id":17,"id_2":1}'], "id_3=_id:string,ID_4=ID:long,id:long,id_2:long"],
+  ["the name id for the field id", ['{"_id":"65f0","ID":1,"id":17,"id_2":1}'], "id_3=_id:string,ID_4=ID:long,id:long,id_2:decimal(29,9)"],
   ["no name of a field that is null so far", ['{"_id":"65f0","id":null}'], "id_2=_id:string"],
 ])("a proposal takes %s", (_, texts, expected) => {
   const bodies = texts.map((text) => Buffer.from(text));
@@ -223,8 +223,8 @@ test.each([
   ["string", '"NaN"'],
   ["string", '"2026033103"'],
   ["string", '"1900000000"'],
-  ["long", "2026033103 2603310359"],
-  ["long", "1900000000123456789"],
+  ["decimal(29,9)", "2026033103 2603310359"],
+  ["decimal(29,9)", "1900000000123456789"],
   ["string", '"2030-01-31T12:00:00.123456789Z"'],
   ["string", '"2030-01-31T12:00:00Z" "2030-01-31T12:00:00"'],
   ["date", '"2030-01-31"'],
