@@ -66,6 +66,9 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   settings: masked(500, "internal"),
 };
 
+/** Replaces the 500 of `durability` and `unknown_outcome` if the request's route is safe to repeat. */
+export const REPEAT_STATUS = 504;
+
 /** The messages that replace those not meant for clients, by status. */
 const GENERIC_MESSAGES: Readonly<Record<number, string>> = {
   500: "the server failed; its log has the cause",
@@ -102,10 +105,16 @@ export function afterPartialEffect(error: unknown): unknown {
   return new PicoError(error.code, error.message, { ...error.details, isPartial: true }, error);
 }
 
+/** Whether the server has failed, and should log the cause. A 503 is part of normal operation. */
+export function isServerFailure({ status }: Rejection): boolean {
+  return status === 500 || status === REPEAT_STATUS;
+}
+
 /** Returns the headers that a rejection has on every listener: when to retry, the limit that was reached, and the subcode. */
 export function rejectionHeadersOf({ status, errorCode, details }: Rejection): Record<string, string> {
   const headers: Record<string, string> = {};
-  if (status === 503 || errorCode === "rate_limited") headers["retry-after"] = String(details.retryAfterSeconds ?? 1);
+  const asksForRetry = status === 503 || status === REPEAT_STATUS || errorCode === "rate_limited";
+  if (asksForRetry) headers["retry-after"] = String(details.retryAfterSeconds ?? 1);
   if (errorCode === "rate_limited") headers[LIMIT_HEADER] = String(details.limit);
   if (typeof details.subcode === "string") headers[SUBCODE_HEADER] = details.subcode;
   return headers;

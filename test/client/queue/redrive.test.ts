@@ -49,7 +49,7 @@ test("a redrive that must be repeated for letters that were not stored yet count
     await cluster.clock.advance(5000);
     return response;
   });
-  expect([count, statuses, await queue.describe()]).toMatchObject([5, [500, 200], { ready: 5, dead: 0 }]);
+  expect([count, statuses, await queue.describe()]).toMatchObject([5, [504, 200], { ready: 5, dead: 0 }]);
 });
 
 test.each([

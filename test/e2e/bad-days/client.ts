@@ -92,6 +92,6 @@ export class Client {
 function isRetriable({ status, headers, text }: Reply): boolean {
   // SQS clients repeat a request after any error of the server.
   if (headers.has("x-amzn-query-error")) return status >= 500 || text.includes("RequestThrottled");
-  if (status === 500) return /"error":"(unknown_outcome|durability)"/.test(text);
+  if (status === 500 || status === 504) return /"error":"(unknown_outcome|durability)"/.test(text);
   return (status === 503 || status === 429) && headers.has("Retry-After");
 }

@@ -2,12 +2,13 @@
 
 import { closedAt } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
-import { type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { isServerFailure, type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
+import { withRepeatStatus } from "../routes/framework/repeats.ts";
 import { preflightHeaders } from "../routes/preflight.ts";
-import { allowedMethods } from "../routes/table.ts";
+import { allowedMethods, findRoute } from "../routes/table.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { ACCEPTED_ENCODINGS } from "../server/request-decoder.ts";
@@ -33,12 +34,13 @@ export function durableStreamsOptions(exchange: Exchange): Response {
   return durableStreamsResponse(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
 }
 
-/** Converts any error to a response. Errors that become a 500 are logged with their cause. */
+/** Converts any error to a response. Failures of the server are logged with their cause. */
 export function durableStreamsError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
-  const rejection = staleOffsetAsConflict(exchange, closeFirst(toRejection(error)));
+  const route = findRoute("durableStreams", exchange, null)?.route;
+  const rejection = staleOffsetAsConflict(exchange, closeFirst(withRepeatStatus(toRejection(error), route, exchange)));
   // A deleted stream that still has forks conflicts with recreating or forking it (Durable Streams protocol, section 4.2).
   const status = rejection.errorCode === "gone" && exchange.method === "PUT" ? 409 : rejection.status;
-  if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  if (isServerFailure(rejection)) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
   const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection), ...rejectionHeadersOf(rejection) };
   if (exchange.method === "HEAD") return durableStreamsResponse(exchange, status, null, head);
   if (status === 503) {

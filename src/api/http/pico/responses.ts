@@ -3,10 +3,11 @@
 import { PicoError } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { PartlyStoredError } from "../../../services/topics/partly-stored.ts";
-import { type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { isServerFailure, type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
+import { withRepeatStatus } from "../routes/framework/repeats.ts";
 import { preflightHeaders } from "../routes/preflight.ts";
 import { allowedMethods, findRoute } from "../routes/table.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
@@ -34,10 +35,10 @@ export function picoOptions(exchange: Exchange): Response {
   return picoResponse(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
 }
 
-/** Converts any error to a response. Errors that become a 500 are logged with their cause. */
+/** Converts any error to a response. Failures of the server are logged with their cause. */
 export function picoError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
   const rejection = picoRejection(exchange, error);
-  if (rejection.status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  if (isServerFailure(rejection)) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
   const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection), ...rejectionHeadersOf(rejection) };
   if (isBodyless(exchange, rejection)) return picoResponse(exchange, rejection.status, null, head);
   head["content-type"] = "application/json";
@@ -52,8 +53,9 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
 
 /** A deleted stream that still has forks is 410, except that recreating it is a conflict. Groups have their own code for a 503. */
 function picoRejection(exchange: Exchange, error: unknown): Rejection {
-  const rejection = toRejection(error);
-  if (rejection.status === 503) return { ...rejection, code: findRoute("pico", exchange, null)?.family.unavailableCode ?? rejection.code };
+  const match = findRoute("pico", exchange, null);
+  const rejection = withRepeatStatus(toRejection(error), match?.route, exchange);
+  if (rejection.status === 503) return { ...rejection, code: match?.family.unavailableCode ?? rejection.code };
   return rejection.errorCode === "gone" && exchange.method === "PUT" ? { ...rejection, status: 409 } : rejection;
 }
 

@@ -41,6 +41,7 @@ type CopyCall = Call<{ readonly name: string }>;
 const copy = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/copy/{name}",
+  isRepeatable: true,
   permission: AS_COPIER,
   traffic: "append",
   summary: "Copy records from another stream",

@@ -5,7 +5,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
-import { rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { isServerFailure, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { BODY_BYTES_MAX } from "../../../wire/json-object.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
 import { type Check, type RawParameters, streamPathCheck, UNLISTED } from "../access/permissions.ts";
@@ -20,6 +20,7 @@ import { streamTrafficOf } from "../server/metering.ts";
 import { DOCUMENT_BYTES, releasePermit, withPermit } from "../server/request-permits.ts";
 import { Call, jsonResponse } from "./framework/call.ts";
 import { STREAM_NAME } from "./framework/parameters.ts";
+import { withRepeatStatus } from "./framework/repeats.ts";
 import { isDestructive } from "./framework/route.ts";
 import { allowedMethods, findRoute, type RouteMatch } from "./table.ts";
 
@@ -129,13 +130,15 @@ export function routingOf({ context, listener, routing, tokenRouting = routing }
   return isForwarded ? tokenRouting : routing;
 }
 
-/** Returns null unless the request's family has an error format of its own. Errors that become a 500 are logged. */
+/** Returns null unless the request's family has an error format of its own. Failures of the server are logged. */
 export function familyError(protocol: StreamProtocol, exchange: Exchange, error: unknown): Response | null {
-  const format = findRoute(protocol.listener, exchange, protocol.context)?.family.errors;
+  const match = findRoute(protocol.listener, exchange, protocol.context);
+  const format = match?.family.errors;
   if (format === undefined) return null;
-  const { status, document } = format.render(error);
-  if (status === 500) protocol.context.log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: ResponseHeaders = rejectionHeadersOf(toRejection(error));
+  const rejection = withRepeatStatus(toRejection(error), match?.route, exchange);
+  const { status, document } = format.render(rejection);
+  if (isServerFailure(rejection)) protocol.context.log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  const head: ResponseHeaders = rejectionHeadersOf(rejection);
   if (status === 405) head.allow = allowedMethods(exchange);
   return jsonResponse(protocol, exchange, status, document, head);
 }

@@ -18,6 +18,7 @@ const EXAMPLE_URL = `${PAYLOADS_PATH}/PATH`;
 const downloadLink = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/download-link",
+  isRepeatable: true,
   permission: onNamedStreams("view"),
   summary: "Get a link to a payload",
   description: "Returns the payload's `url` with an `access_token`, which is valid for long enough to start the download.",

@@ -200,6 +200,7 @@ const remove = route({
 const join = route({
   method: "POST",
   path: "/_groups/{group}/members",
+  isRepeatable: true,
   permission: requireConsume,
   owner: coordinator,
   isPoll: true,
@@ -276,6 +277,7 @@ const leave = route({
 const heartbeat = route({
   method: "POST",
   path: "/_groups/{group}/members/{member}/heartbeat",
+  isRepeatable: true,
   permission: requireConsume,
   owner: coordinator,
   traffic: "settle",

@@ -4,7 +4,7 @@ import { Type as t } from "@sinclair/typebox";
 import { type ErrorCode, PicoError } from "../../../lib/errors.ts";
 import { describeMatchers } from "../../../services/auth/missing-rights.ts";
 import { DEFAULT_NAMESPACE, streamNamesOf, type TableName, tableNameOf } from "../../../services/export/iceberg/table-names.ts";
-import { toRejection, WIRE_ERRORS } from "../../../wire/error-table.ts";
+import { WIRE_ERRORS } from "../../../wire/error-table.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { type Check, onNamedStreams } from "../access/permissions.ts";
 import type { Exchange } from "../server/exchange.ts";
@@ -37,8 +37,7 @@ const ERRORS: ErrorFormat = {
     const { status } = WIRE_ERRORS[code as ErrorCode];
     return { error: { message, type: typeOf(status), code: status } };
   },
-  render(error) {
-    const { status, message, details } = toRejection(error);
+  render({ status, message, details }) {
     const type = details.what === "namespace" ? "NoSuchNamespaceException" : typeOf(status);
     return { status, document: { error: { message: status === 405 ? READ_ONLY : message, type, code: status } } };
   },

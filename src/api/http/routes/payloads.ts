@@ -94,6 +94,7 @@ const route = routeOf(FAMILY);
 const reserve = route({
   method: "POST",
   path: PAYLOADS_PATH,
+  isRepeatable: true,
   permission: onNamedStreams("append"),
   summary: "Reserve a payload",
   description: "Returns where to upload a large message, and the ticket with which to append it. Both are valid for an hour.",

@@ -31,6 +31,7 @@ const route = routeOf(FAMILY);
 const link = route({
   method: "POST",
   path: PATH,
+  isRepeatable: true,
   permission: onStream("view"),
   summary: "Get a link to the matches of a search",
   description: "Returns the same path and query with an `access_token`, which is valid for long enough to start the download.",

@@ -77,6 +77,7 @@ const FAMILY = { listeners: ["pico", "durableStreams"], parameters: {} } as cons
 const sign = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/sign",
+  isRepeatable: true,
   // Any token may ask. `Signer` checks that the new token allows no more than it does.
   permission: () => {},
   summary: "Sign a short-lived token",

@@ -21,6 +21,7 @@ const FAMILY = { listeners: ["pico", "durableStreams"], parameters: {} } as cons
 const sqsKeys = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/sqs-keys",
+  isRepeatable: true,
   // Any stored token may ask, since the keys allow no more than it does.
   permission: () => {},
   summary: "Get the SQS keys of the token",

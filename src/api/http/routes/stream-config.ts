@@ -105,6 +105,7 @@ const patch = route({
 const flush = route({
   method: "POST",
   path: "/_streams/{name}",
+  isRepeatable: true,
   permission: onStream("append"),
   when: ({ rawQuery }) => new URLSearchParams(rawQuery).has("flush"),
   summary: "Flush a stream's files",

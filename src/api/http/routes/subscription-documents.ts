@@ -10,7 +10,6 @@ import {
 } from "../../../domain/limits.ts";
 import { controlUrl, linkDocument, relativePath } from "../../../services/subscriptions/documents.ts";
 import type { SigningKey, SubscriptionDescription } from "../../../services/subscriptions/subscription-service.ts";
-import { toRejection } from "../../../wire/error-table.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
@@ -177,8 +176,7 @@ const SubscriptionError = t.Object(
 export const SUBSCRIPTION_ERRORS: ErrorFormat = {
   schema: SubscriptionError,
   example: ({ code, message }) => ({ error: { code, message } }),
-  render(error) {
-    const { status, errorCode, code: wireCode, message, details } = toRejection(error);
+  render({ status, errorCode, code: wireCode, message, details }) {
     const fallback = errorCode === "bad_request" ? "INVALID_REQUEST" : (status === 413 ? errorCode : wireCode).toUpperCase();
     const code = details.subscriptionCode ?? fallback;
     const holder = code === "ALREADY_CLAIMED" ? { current_holder: details.holder, generation: details.generation } : {};

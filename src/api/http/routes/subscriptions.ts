@@ -245,6 +245,7 @@ const remove = route({
 const link = route({
   method: "POST",
   path: "/__ds/subscriptions/{id}/streams",
+  isRepeatable: true,
   permission: underRoot("create"),
   owner: runner,
   summary: "Link streams",
@@ -277,6 +278,7 @@ const unlink = route({
 const claim = route({
   method: "POST",
   path: "/__ds/subscriptions/{id}/claim",
+  isRepeatable: true,
   permission: underRoot("read"),
   owner: runner,
   summary: "Claim a wake",
@@ -313,6 +315,7 @@ function acknowledge(action: "ack" | "callback", summary: string): Route {
   return route({
     method: "POST",
     path: `/__ds/subscriptions/{id}/${action}`,
+    isRepeatable: true,
     permission: "open",
     traffic: "settle",
     owner: runnerOfWake,
@@ -338,6 +341,7 @@ function acknowledge(action: "ack" | "callback", summary: string): Route {
 const release = route({
   method: "POST",
   path: "/__ds/subscriptions/{id}/release",
+  isRepeatable: true,
   permission: "open",
   traffic: "settle",
   owner: runnerOfWake,

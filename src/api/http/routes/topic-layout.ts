@@ -93,6 +93,7 @@ const describe = route({
 const reshape = route({
   method: "POST",
   path: "/_sys/topics/{name}",
+  isRepeatable: true,
   permission: onStream("create"),
   summary: "Split a segment, or merge two",
   description: "Changes an elastic topic's layout regardless of its load, and responds when that is done. Each key stays in order.",

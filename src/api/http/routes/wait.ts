@@ -36,6 +36,7 @@ const ReadyStream = t.Object({
 const wait = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/wait",
+  isRepeatable: true,
   permission: onNamedStreams("view"),
   traffic: "read",
   isPoll: true,

@@ -86,7 +86,7 @@ const FAILURES = [
 
 async function failRedrive(queue: JobRequests, inject: () => Disposable): Promise<void> {
   using _failure = inject();
-  expect(await queue.errorOf("POST", "/redrive?id=first")).toStartWith("500");
+  expect(await queue.errorOf("POST", "/redrive?id=first")).toStartWith("504");
 }
 
 async function expectEachMovedOnce(queue: JobRequests, bodies: readonly string[] = BODIES): Promise<void> {

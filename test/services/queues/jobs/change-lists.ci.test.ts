@@ -187,7 +187,7 @@ test("a change that fails after an effect says that it may have taken effect", a
     { status: "alone", mayHaveChanged: true, error: "unknown_outcome" },
     { status: "changed" },
   ]);
-  expect(await queue.errorOf("POST", "/cancels", { requests: failing })).toStartWith("500 the request may have taken effect");
+  expect(await queue.errorOf("POST", "/cancels", { requests: failing })).toStartWith("504 the request may have taken effect");
 });
 
 test("a change that has waited for memory until the time is up does not begin, and neither does a later one of its key", async () => {

@@ -8,6 +8,7 @@ import type { MaybePromise } from "../../../../lib/async/maybe-promise.ts";
 import type { Act } from "../../../../services/audit/acts.ts";
 import type { Traffic } from "../../../../services/auth/account.ts";
 import type { ListenerKind } from "../../../../services/ownership/router.ts";
+import type { Rejection } from "../../../../wire/error-table.ts";
 import type { Document } from "../../../../wire/schemas/parts.ts";
 import type { Check, Rule } from "../../access/permissions.ts";
 import type { ProtocolContext } from "../../pipeline/context.ts";
@@ -53,7 +54,7 @@ export interface FamilyOptions<Parameters extends PathParameters = PathParameter
 export interface ErrorFormat {
   readonly schema: TSchema;
   /** Returns the status and the document of an error. */
-  render(error: unknown): { readonly status: number; readonly document: object };
+  render(rejection: Rejection): { readonly status: number; readonly document: object };
   example(failure: Failure): object;
 }
 
@@ -87,6 +88,11 @@ export interface Route<
    * forbid other members. @default true for DELETE and PATCH
    */
   readonly isDestructive?: boolean;
+  /**
+   * Whether a client may send the request again without knowing if it has taken effect. Such an outcome then gets 504 instead of 500
+   * (`repeats.ts`). @default true except for POST
+   */
+  readonly isRepeatable?: boolean | ((exchange: Exchange) => boolean);
   /** Whether the request may wait for an event before it responds. Only a route other than a GET needs to say so. */
   readonly isPoll?: boolean;
   /**
@@ -108,7 +114,10 @@ export interface Route<
   readonly headers?: readonly ParameterSpec[];
   /** The handler of a body that is not JSON reads it from the exchange. */
   readonly body?: JsonBody<Body> | BodySpec;
-  /** By status. Every route also has the protocol's 401, 403, 500 and 503, and unless it is open, the 429 of a token's limits. */
+  /**
+   * By status. Every route also has the protocol's 401, 403, 500 and 503. Unless it is open, it has the 429 of a token's limits, and if it
+   * is repeatable, a 504.
+   */
   readonly responses: R;
   /** Returns the document of its 200 (or else of its 201), nothing for a 204, or a response that it has built. */
   handle(call: Call<Params, NoInfer<Query>, NoInfer<Body>>): MaybePromise<Result<NoInfer<R>>>;

@@ -90,6 +90,7 @@ const route = routeOf(FAMILY);
 export const retryMany = route({
   method: "POST",
   path: "/_sys/queues/{queue}/retries",
+  isRepeatable: true,
   audit: "handler",
   permission: onQueue("redrive"),
   isDestructive: true,
@@ -121,6 +122,7 @@ export const retryMany = route({
 export const cancelMany = route({
   method: "POST",
   path: "/_sys/queues/{queue}/cancels",
+  isRepeatable: true,
   audit: "handler",
   // The rights to retry are enough for some cancels, so the service checks each.
   permission: atLeast("consume", (grant) =>

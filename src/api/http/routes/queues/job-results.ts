@@ -17,6 +17,7 @@ const Open = t.Object({ status: t.Literal("open") }, { $id: "JobResultOpen", des
 const waitForResults = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/queues/{queue}/results",
+  isRepeatable: true,
   permission: requireViewOfConsumers,
   traffic: "output",
   isPoll: true,

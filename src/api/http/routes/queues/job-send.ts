@@ -19,6 +19,7 @@ import { decodeRecordMembers } from "../../codec/pico-json-batch.ts";
 import { fieldOfMisnamedHeader } from "../../pipeline/dropped-fields.ts";
 import type { HeaderRecord } from "../../server/exchange.ts";
 import { failure } from "../framework/operation-spec.ts";
+import { ifBodyHas } from "../framework/repeats.ts";
 import { routeOf } from "../framework/route.ts";
 import { onQueue } from "./queue-permissions.ts";
 import { FAMILY, queuesOf, REF, WITH_BODY } from "./queues.ts";
@@ -103,6 +104,7 @@ function sendPrivate(queues: QueueService, queue: string, record: NewRecord): Pr
 export const send = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/queues/{queue}/messages",
+  isRepeatable: ifBodyHas("id"),
   audit: "none",
   permission: onQueue("send"),
   // An option in the query, such as `?delayMs=`, would otherwise be ignored.

@@ -12,6 +12,7 @@ const TimedOut = t.Boolean({ description: "False if the job has not reached that
 export const timeOut = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/queues/{queue}/messages/{ref}/timeouts",
+  isRepeatable: true,
   audit: "handler",
   permission: onQueue("redrive"),
   isDestructive: true,

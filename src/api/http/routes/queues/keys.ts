@@ -26,6 +26,7 @@ const route = routeOf(FAMILY);
 const pause = route({
   method: "POST",
   path: "/_sys/queues/{queue}/pause-key",
+  isRepeatable: true,
   audit: "handler",
   permission: requireConsume,
   variants: { resume: onQueue("configure") },

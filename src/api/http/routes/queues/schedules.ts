@@ -19,6 +19,7 @@ import { contentFields, NewHeader } from "../../../../wire/schemas/records.ts";
 import { decodeRecordMembers, encodePicoJsonRecord } from "../../codec/pico-json-batch.ts";
 import { readmitRequest } from "../../server/metering.ts";
 import { failure } from "../framework/operation-spec.ts";
+import { ifQueryHas } from "../framework/repeats.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { onQueue } from "./queue-permissions.ts";
 import { FAMILY, OF_QUEUE, queuesOf, REF, WITH_BODY } from "./queues.ts";
@@ -185,6 +186,7 @@ const describe = route({
 const run = route({
   method: "POST",
   path: "/_sys/queues/{queue}/schedules/{schedule}/run",
+  isRepeatable: ifQueryHas("id"),
   audit: "none",
   permission: onQueue("schedule"),
   // A misspelled `id` would otherwise be ignored, and a repeat would send a second job.

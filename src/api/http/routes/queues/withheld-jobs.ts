@@ -17,6 +17,7 @@ const route = routeOf(FAMILY);
 const withhold = route({
   method: "POST",
   path: "/_sys/queues/{queue}/withheld",
+  isRepeatable: true,
   audit: "none",
   permission: requireConsume,
   summary: "Withhold jobs",

@@ -9,10 +9,12 @@ import {
   RETRY_AFTER,
   type ResponseSpec,
 } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { repeatRuleOf } from "../../../../api/http/routes/framework/repeats.ts";
 import type { Responses, Route, RouteFamily } from "../../../../api/http/routes/framework/route.ts";
 import { ROUTE_FAMILIES } from "../../../../api/http/routes/table.ts";
 import { assert } from "../../../../lib/assert.ts";
 import type { ListenerKind } from "../../../../services/ownership/router.ts";
+import { REPEAT_STATUS } from "../../../../wire/error-table.ts";
 import { pathParameter, type StreamOperation, withRateLimit } from "./shared.ts";
 
 const COMMON_FAILURES: Responses = {
@@ -20,6 +22,13 @@ const COMMON_FAILURES: Responses = {
   500: failure("Internal error; a change may or may not have taken effect", "unknown_outcome", "the node stopped"),
   503: failure("Temporarily unavailable; retry later", "unavailable", "this node is stopping", RETRY_AFTER),
 };
+
+const REPEAT_FAILURE = failure(
+  "The request may have taken effect, and is safe to repeat after `Retry-After`",
+  "unknown_outcome",
+  "the node stopped",
+  RETRY_AFTER,
+);
 
 export interface ProtocolDescription {
   readonly listener: ListenerKind;
@@ -47,7 +56,8 @@ function describeRoute(protocol: ProtocolDescription, family: RouteFamily, route
   });
   parameters.push(...Object.entries(query ?? {}).map(([name, spec]) => ({ name, in: "query" as const, ...spec })), ...headers);
   const responses: Record<string, ResponseSpec> = {};
-  for (const [status, response] of Object.entries({ ...commonResponses(protocol, family), ...route.responses })) {
+  const ofRepeats: Responses = repeatRuleOf(route) === false ? {} : { [REPEAT_STATUS]: REPEAT_FAILURE };
+  for (const [status, response] of Object.entries({ ...commonResponses(protocol, family), ...ofRepeats, ...route.responses })) {
     responses[status] = "code" in response ? describeFailure(protocol, family, response) : response;
   }
   const operation: StreamOperation = {

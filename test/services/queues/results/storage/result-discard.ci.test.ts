@@ -287,7 +287,7 @@ test("a discard that fails halfway does not claim to have done nothing", async (
   const queue = await JobRequests.create(cluster, SETTINGS);
   const refs = [await finished(queue, 1), await finished(queue, LARGE)];
   using failure = spyOn(ClusterStreams.prototype, "deleteById").mockRejectedValue(OUTAGE);
-  expect(await errorOfDiscard(queue)).toStartWith("500 ");
+  expect(await errorOfDiscard(queue)).toStartWith("504 ");
   failure.mockRestore();
   await discard(queue);
   expect(await endsOf(queue, ...refs)).toEqual(["removed", "removed"]);
