@@ -1,4 +1,4 @@
-/** Parses and formats RFC 3339 timestamps (https://www.rfc-editor.org/rfc/rfc3339#section-5.6) from 1970 to 9999. */
+/** Parses and formats RFC 3339 timestamps from 1970 to 9999, as the protocols write them. `time-parser.ts` reads those of users. */
 import { parseStrictU64 } from "./integers.ts";
 
 const TIMESTAMP = /^(\d{4})-(\d{2})-(\d{2})T(\d{2}):(\d{2}):(\d{2})(?:\.(\d{1,100}))?(Z|[+-]\d{2}:\d{2})$/;

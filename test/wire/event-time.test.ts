@@ -8,6 +8,9 @@ test.each([
   NOON_MS,
   NOON_MS + 0.9,
   String(NOON_MS),
+  NOON_MS / 1000,
+  NOON_MS * 1000,
+  `${NOON_MS}999999`,
   "2024-03-01T12:00:00Z",
   "2024-03-01t12:00:00.000999z",
   "2024-03-01T14:00:00+02:00",
@@ -18,12 +21,11 @@ test.each([
 });
 
 test.each([
-  [NOON_MS / 1000, "looks like seconds"],
-  [`${NOON_MS / 1000}.5`, "looks like seconds"],
+  [200_000_000, "before 1980"],
   [20240301, "a date or a year"],
   ["20240301", "a date or a year"],
   [2024, "a date or a year"],
-  [NOON_MS * 1000, "microseconds"],
+  [NOON_MS * 100_000, "too large"],
   [-1, "before 1970"],
   ["2024-03-01T12:00:00", "has no time zone"],
   ["2024-03-01", "with its zone"],

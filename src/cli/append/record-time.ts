@@ -8,7 +8,7 @@ import type { Protocol } from "../profiles/config-file.ts";
 import { describeMissingField, findField, invalidValue, type LineRange } from "./record-key.ts";
 
 export const TIME_FLAGS: readonly FlagDefinition[] = [
-  defineCallFlag("--event-time", "TIME", "event time of every record, such as 2026-03-01T12:00:00Z, or Unix milliseconds", null),
+  defineCallFlag("--event-time", "TIME", "event time of every record, such as 2026-03-01T12:00:00Z, or a Unix time", null),
   defineCallFlag("--event-time-field", "FIELD", "take each record's event time from this field of its JSON value", null),
 ];
 

@@ -2,7 +2,7 @@
 
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { type GivenTime, parseGivenTime, spellCompactTime } from "../../services/values/given-time.ts";
+import { daysInMilliseconds, type GivenTime, parseGivenTime, spellCompactTime } from "../../services/values/given-time.ts";
 import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { ReadStart } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
@@ -12,8 +12,8 @@ import { invalidDuration, parseDuration } from "../framework/quantities.ts";
 import { DELIMITER_NAMES, type RecordFormat } from "../output/record-lines.ts";
 import type { Protocol } from "../profiles/config-file.ts";
 
-/** As Unix milliseconds, smaller numbers are before 1974. They are usually Unix seconds, or a duration without its unit. */
-const PLAUSIBLE_UNIX_MS_MIN = 1e11;
+/** A number of this length is usually a duration without its unit. Ten digits are left out, because they are Unix seconds. */
+const TOO_FEW_DIGITS = /^\s*0*[1-9](?:\d{0,8}|\d{10})\s*$/;
 
 export const FOLLOW_FLAG: FlagDefinition = {
   ...defineCallFlag("--follow", null, "keep printing until the stream is closed", null),
@@ -25,7 +25,7 @@ export const LAST_FLAG = defineCallFlag("--last", "NUMBER", "start this many rec
 export const SINCE_FLAG = defineCallFlag(
   "--since",
   "TIME",
-  "start at this time: a duration ago, such as 5m; a date in UTC; a time with its zone, such as 2030-01-31T09:00Z; or Unix milliseconds",
+  "start at this time: a duration ago, such as 5m; a date in UTC; a time with its zone, such as 2030-01-31T09:00Z; or a Unix time",
   null,
 );
 
@@ -63,7 +63,7 @@ export function parseTime(given: RawValue, nowMs: number): number {
   return parseTimeSpan(given, nowMs).firstMs;
 }
 
-/** Parses a duration ago, a date, a time with its zone or Unix milliseconds. Throws `settings`. */
+/** Parses a duration ago, a date, a time with its zone or a Unix time. Throws `settings`. */
 export function parseTimeSpan(given: RawValue, nowMs: number): GivenTime {
   const agoMs = parseDuration(given.text.replace(/^-/, ""));
   if (agoMs !== null) {
@@ -71,19 +71,22 @@ export function parseTimeSpan(given: RawValue, nowMs: number): GivenTime {
     return { firstMs: ms, lastMs: ms };
   }
   const spelling = spellCompactTime(given.text);
-  if (spelling !== null) throw invalidFlagValue(given, `looks like a date, but digits alone are Unix milliseconds; write ${spelling}`);
+  if (spelling !== null) throw invalidFlagValue(given, `looks like a date, but digits alone are a Unix time; write ${spelling}`);
   const time = parseGivenTime(given.text);
   if (time === "no_zone") {
     throw invalidFlagValue(given, "could be in any zone; use a time with its zone, by adding Z for UTC or an offset such as +01:00");
   }
   if (time === "invalid") {
     const forms = "a duration such as 5m or 2d, a date such as 2030-01-31, a time with its zone such as 2030-01-31T09:00:00Z";
-    throw invalidDuration(given, `is not a time; use ${forms}, or Unix milliseconds`);
+    throw invalidDuration(given, `is not a time; use ${forms}, or Unix seconds or milliseconds`);
   }
-  const ms = time.firstMs;
-  if (/^\s*\d+\s*$/.test(given.text) && ms > 0 && ms < PLAUSIBLE_UNIX_MS_MIN) {
-    const remedy = `if it is Unix seconds, write ${ms}000; if it is a duration, add a unit, as in 5m; write a date as in 2030-01-31`;
-    throw invalidFlagValue(given, `is ${formatTimestamp(ms)} as Unix milliseconds; ${remedy}`);
+  const days = daysInMilliseconds(given.text);
+  if (days !== null) {
+    throw invalidFlagValue(given, `is ${days} days in milliseconds; write ${days}d, or if it is Unix seconds, ${given.text.trim()}000`);
+  }
+  if (TOO_FEW_DIGITS.test(given.text)) {
+    const remedy = "if it is a duration, add a unit, as in 5m; write a date as in 2030-01-31";
+    throw invalidFlagValue(given, `is ${formatTimestamp(time.firstMs)} as a Unix time; ${remedy}`);
   }
   return time;
 }

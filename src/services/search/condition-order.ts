@@ -1,8 +1,8 @@
 /** Orders a field against a condition's value, which stands in for the type of a column: a time, a number, a boolean, or text. */
 import { unquote } from "../../lib/encoding/json-text.ts";
-import { parseEpoch, parseTime, toBoolean } from "../values/column-values.ts";
+import { parseEpoch, parseTimeText } from "../../wire/time-parser.ts";
+import { toBoolean } from "../values/column-values.ts";
 import { commonTime } from "../values/common-values.ts";
-import { parseLooseTime } from "../values/loose-time.ts";
 import { compareDigits, compareNumbers, compareTexts, compareWithinMicrosecond, numberOf } from "../values/value-order.ts";
 import type { Condition } from "./condition-parser.ts";
 
@@ -59,7 +59,7 @@ function numberComparison(condition: Condition): Comparison | null {
   const byText = textOrder(value);
   const isTextForStrings = isQuoted || (CODE.test(value) && isEquality(condition));
   const isYear = YEAR.test(value);
-  const time = isYear ? null : (parseEpoch(text) ?? parseLooseTime(text));
+  const time = isYear ? null : (parseEpoch(text) ?? parseTime(text));
   const byTime = time === null ? null : instantOrder(time, value);
   const order: Order = (json, isDecoded) => {
     const isString = json[0] === '"';
@@ -77,7 +77,7 @@ function numberComparison(condition: Condition): Comparison | null {
 function timeComparison(condition: Condition): Comparison | null {
   const { value } = condition;
   // A value such as 2030-01 may be the number of an invoice.
-  const time = isEquality(condition) && MONTH.test(value) ? null : parseLooseTime(value);
+  const time = isEquality(condition) && MONTH.test(value) ? null : parseTime(value);
   return time === null ? null : { order: instantOrder(time, value), misfitOf: () => "unreadable_field" };
 }
 
@@ -85,7 +85,10 @@ function timeComparison(condition: Condition): Comparison | null {
 function almostTimeComparison({ value }: Condition): Comparison | null {
   if (!ALMOST_TIME.test(value)) return null;
   const byText = textOrder(value);
-  const isTime = (json: string): boolean => (parseTime(unquote(json)) ?? parseEpoch(unquote(json))) !== null;
+  const isTime = (json: string): boolean => {
+    const field = unquote(json);
+    return (Number.isNaN(numberOf(field)) ? parseTime(field) : parseEpoch(field)) !== null;
+  };
   return { order: (json) => (isTime(json) ? Number.NaN : byText(json)), misfitOf: (json) => (isTime(json) ? "unreadable_value" : null) };
 }
 
@@ -128,7 +131,7 @@ function instantOrder(microseconds: bigint, value: string): Order {
     let order = commonTime(json, 0, json.length) - rounded;
     if (Number.isNaN(order)) {
       const field = unquote(json);
-      const time = (json[0] === '"' ? parseLooseTime(field) : null) ?? parseEpoch(field);
+      const time = (json[0] === '"' ? parseTime(field) : null) ?? parseEpoch(field);
       order = time === null ? compareByStart(field, microseconds) : Number(time - microseconds);
     }
     return order === 0 ? compareWithinMicrosecond(unquote(json), value) : order;
@@ -145,4 +148,9 @@ function compareByStart(text: string, microseconds: bigint): number {
   const isNear = microseconds >= midnight - ZONE_OFFSET_MAX && microseconds < midnight + DAY_MICROSECONDS + ZONE_OFFSET_MAX;
   if (isNear && !isDate) return Number.NaN;
   return midnight >= microseconds ? 1 : -1;
+}
+
+/** Like a query engine in UTC, a search takes a time without a zone for UTC, and a date for its midnight. */
+function parseTime(text: string): bigint | null {
+  return parseTimeText(text)?.microseconds ?? null;
 }

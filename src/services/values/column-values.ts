@@ -12,7 +12,9 @@ import {
   decimalDigitsOf,
   kindOf,
 } from "../../domain/typed-column.ts";
+import { DECIMAL, digitsOf, scaleDigits } from "../../lib/encoding/decimal-text.ts";
 import { hasHalfSurrogate, unquote } from "../../lib/encoding/json-text.ts";
+import { EPOCH_UNITS, hasTimeOfDay, parseInstant, parseTimeText } from "../../wire/time-parser.ts";
 import { quoteNotFinite } from "./json-body.ts";
 
 /** A timestamp is a bigint of microseconds since 1970, a date a number of days, a decimal a bigint without its point, and JSON is text. */
@@ -24,22 +26,7 @@ const PRINTED_DOUBLE_DIGITS = 17;
 const DAY_MICROSECONDS = 86_400_000_000n;
 const YEAR_ONE_MICROSECONDS = -62_135_596_800e6;
 const INTEGER = /^[+-]?\d{1,40}$/;
-export const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
-/** RFC 3339, and what Java, Python, Go, Ruby and Postgres make of it. A time without an offset could be in any zone. */
-const DATE_TIME =
-  /^(\d{4})-(\d\d)-(\d\d)[Tt ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:[Zz]|UTC|GMT|([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?)(?:\[[\w/+:-]+\])?$/;
-const LOCAL_DATE_TIME = /^[\d-]{10}[Tt ][\d:.,]+$/;
 const FINER_THAN_MICROSECONDS = /[.,]\d{6}0*[1-9]/;
-/**
- * The numbers that are times since 1970, from 1980 to 2286, and the power of ten that turns them into microseconds. No number is in two
- * ranges. Nanoseconds start in 2001, because the ticks of .NET would pass for the years around 1990.
- */
-export const EPOCH_UNITS = [
-  { name: "s", min: 315_532_800, end: 1e10, power: 6 },
-  { name: "ms", min: 315_532_800e3, end: 1e13, power: 3 },
-  { name: "us", min: 315_532_800e6, end: 1e16, power: 0 },
-  { name: "ns", min: 1e18, end: 1e19, power: -3 },
-] as const;
 
 /** Returns null if the value does not fit. `json` is valid JSON other than `null`, except that it may have a bare `NaN`. */
 export type Converter = (json: string) => ColumnValue | null;
@@ -49,7 +36,7 @@ const CONVERTERS: Readonly<Record<Exclude<ColumnKind, "decimal">, Converter>> = 
   long: toLong,
   double: toDouble,
   boolean: toBoolean,
-  timestamp: (json) => parseDateTime(unquote(json)) ?? parseEpoch(unquote(json)),
+  timestamp: (json) => parseInstant(unquote(json)),
   json: (json) => (hasHalfSurrogate(json) ? null : quoteNotFinite(json)),
   date: (json) => parseDate(unquote(json)),
   timestamp_ntz: (json) => parseLocalDateTime(unquote(json)),
@@ -71,7 +58,7 @@ export function holdsExactly(type: ColumnType, json: string): boolean {
   const value = converterOf(type)(json);
   if (value === null) return false;
   const text = unquote(json);
-  if (type === "timestamp") return DATE_TIME.test(text) ? !FINER_THAN_MICROSECONDS.test(text) : hasSameDigits(text, String(value));
+  if (type === "timestamp") return DECIMAL.test(text) ? hasSameDigits(text, String(value)) : !FINER_THAN_MICROSECONDS.test(text);
   // A large double prints with zeros in place of its last digits.
   return type !== "double" || hasSameDigits(text, String(INTEGER.test(text) ? BigInt(value) : value));
 }
@@ -103,25 +90,6 @@ function hasSameDigits(left: string, right: string): boolean {
   return digitsOf(left)?.digits === digitsOf(right)?.digits;
 }
 
-export interface Digits {
-  readonly sign: string;
-  /** Without the zeros around them. */
-  readonly digits: string;
-  /** How many places of them are before the point. */
-  readonly point: number;
-}
-
-/** Returns null unless the text is a number. */
-export function digitsOf(text: string): Digits | null {
-  const [, sign = "", whole, fraction = "", exponent = "0"] = DECIMAL.exec(text) ?? [];
-  if (whole === undefined) return null;
-  const all = whole + fraction;
-  let [start, end] = [0, all.length];
-  while (all[start] === "0") start++;
-  while (end > start && all[end - 1] === "0") end--;
-  return { sign, digits: all.slice(start, end), point: start === end ? 0 : whole.length - start + Number(exponent) };
-}
-
 /** Whether the value is a reason to advise a wider type for a column. A string is not, because "1.000" may mean a thousand. */
 export function isBareNumber(json: string): boolean {
   return DECIMAL.test(json);
@@ -149,17 +117,9 @@ export function toBoolean(json: string): boolean | null {
 function scale(text: string, power: number, mustBeExact: boolean): bigint | null {
   const number = digitsOf(text);
   if (number === null) return null;
-  const { sign, digits } = number;
-  const point = Math.max(0, number.point + power);
-  if (point > DECIMAL_PRECISION_MAX || (mustBeExact && digits.length > point)) return null;
-  return BigInt(`${sign}0${digits.slice(0, point).padEnd(point, "0")}`);
-}
-
-/** Returns microseconds, or null unless the text is a number of seconds or of a smaller unit since 1970. `unitName` allows only that unit. */
-export function parseEpoch(text: string, unitName?: string): bigint | null {
-  const value = Number(text);
-  const unit = EPOCH_UNITS.find(({ name, min, end }) => value >= min && value < end && name === (unitName ?? name));
-  return unit === undefined ? null : scale(text, unit.power, false);
+  const places = Math.max(0, number.point + power);
+  if (places > DECIMAL_PRECISION_MAX || (mustBeExact && number.digits.length > places)) return null;
+  return scaleDigits(number, power);
 }
 
 /**
@@ -176,31 +136,13 @@ export function parseEarlyEpoch(
   return microseconds === null ? null : { microseconds, unit: unit.name };
 }
 
-/** Returns microseconds for the text of any type of time, or null. Like a query engine in UTC, it takes a date for its midnight. */
-export function parseTime(text: string): bigint | null {
-  return parseDateTime(text) ?? parseDateTime(LOCAL_DATE_TIME.test(text) ? `${text}Z` : `${text}T00:00Z`);
-}
-
+/** Digits alone, such as 20300131, may as well be an id. */
 function parseDate(text: string): number | null {
-  const midnight = parseDateTime(`${text}T00:00Z`);
-  return midnight === null ? null : Number(midnight / DAY_MICROSECONDS);
+  const time = parseTimeText(text);
+  return time?.lastPart === "day" && !INTEGER.test(text) ? Number(time.microseconds / DAY_MICROSECONDS) : null;
 }
 
 function parseLocalDateTime(text: string): bigint | null {
-  return LOCAL_DATE_TIME.test(text) && !FINER_THAN_MICROSECONDS.test(text) ? parseDateTime(`${text}Z`) : null;
-}
-
-/** Returns microseconds, or null unless the text is a date and a time with an offset. */
-function parseDateTime(text: string): bigint | null {
-  const match = DATE_TIME.exec(text);
-  if (match === null) return null;
-  const part = (at: number): number => Number(match[at] ?? 0);
-  const date = new Date(0);
-  date.setUTCFullYear(part(1), part(2) - 1, part(3));
-  // An invalid day, such as February 30, rolls over into another month.
-  if (date.getUTCMonth() !== part(2) - 1 || part(1) === 0) return null;
-  if (part(4) > 23 || part(5) > 59 || part(6) > 59 || part(9) > 23 || part(10) > 59) return null;
-  const offsetMinutes = (match[8] === "-" ? -1 : 1) * (part(9) * 60 + part(10));
-  const seconds = date.getTime() / 1000 + (part(4) * 60 + part(5) - offsetMinutes) * 60 + part(6);
-  return BigInt(seconds) * 1_000_000n + BigInt((match[7] ?? "").slice(0, 6).padEnd(6, "0"));
+  const time = parseTimeText(text);
+  return time !== null && hasTimeOfDay(time) && !time.hasZone && !FINER_THAN_MICROSECONDS.test(text) ? time.microseconds : null;
 }

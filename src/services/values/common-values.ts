@@ -2,7 +2,8 @@
  * Converts the usual forms of values where they stand in a body, which is several times faster than `converterOf`. The results are the same.
  */
 import type { ColumnType } from "../../domain/typed-column.ts";
-import { type ColumnValue, EPOCH_UNITS } from "./column-values.ts";
+import { EPOCH_UNITS } from "../../wire/time-parser.ts";
+import type { ColumnValue } from "./column-values.ts";
 
 const QUOTE = 0x22;
 const PLUS = 0x2b;

@@ -1,5 +1,5 @@
 /** Orders numbers, times and strings that are given as text. A comparison is negative if its first argument is the lower one. */
-import { DECIMAL, type Digits, digitsOf } from "./column-values.ts";
+import { DECIMAL, type Digits, digitsOf } from "../../lib/encoding/decimal-text.ts";
 
 /** Every number of this many digits has a double of its own. */
 const DOUBLE_DIGITS = 15;
@@ -55,7 +55,8 @@ export function compareWithinMicrosecond(time: string, wanted: string): number {
 }
 
 function partOfMicrosecond(time: string): number | null {
-  const match = BELOW_MICROSECOND.exec(time);
+  // The digits of a number with an exponent are not in their places.
+  const match = /e[+-]?\d+$/i.test(time) ? null : BELOW_MICROSECOND.exec(time);
   return match === null ? null : Number(`0.${match[1] ?? match[2]}`);
 }
 

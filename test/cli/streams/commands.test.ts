@@ -169,9 +169,9 @@ describe("append", () => {
   test("--event-time and --event-time-field give records their times, which --long and --json show", async () => {
     await pico("create /timed");
     await pico("append /timed --event-time 2024-03-01T14:00:00+02:00", { input: "fixed\n" });
-    const input = '{"at":1709294400001}\n{"at":1709294400}\n';
+    const input = '{"at":1709294400001}\n{"at":20240301}\n';
     const { errors } = await pico("append /timed --event-time-field at", { input });
-    expect(errors).toContain('line 2 has "1709294400" in field "at", which looks like seconds');
+    expect(errors).toContain('line 2 has "20240301" in field "at", which looks like a date');
     expect(errors).toContain("--from-line 3 --event-time-field at");
     await pico("append /timed --tombstone --key k --event-time 1709294400002");
     const lines = async (flag: string) => (await pico(`read /timed ${flag}`)).output.trimEnd().split("\n");
@@ -273,7 +273,7 @@ test.each([
   ["tail /formats --last -1", 2, '--last "-1" is not an integer'],
   ["read /formats --since 2030-01-31T09:00:00", 2, "a time with its zone"],
   ["read /formats --since 203001311230", 2, "write 2030-01-31T12:30:00Z"],
-  ["read /formats --since 1760000000", 2, "if it is Unix seconds, write 1760000000000"],
+  ["read /formats --since 2592000000", 2, "is 30 days in milliseconds; write 30d"],
   ["read /formats --since 300", 2, "add a unit"],
   ["append /formats --key a --key-field b", 2, "--key cannot be combined with --key-field"],
   ["append /formats --header novalue", 2, '--header "novalue" is not a header'],

@@ -8,6 +8,7 @@ import { DEFAULT_CONTENT_TYPE, PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_B
 import { parsePicoTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath } from "../../../wire/stream-name.ts";
+import { parseEpoch } from "../../../wire/time-parser.ts";
 import { rejectTickets } from "../pipeline/payload-records.ts";
 import { readSettingHeaders } from "../pipeline/setting-headers.ts";
 import { type Exchange, type HeaderRecord, requestedName } from "../server/exchange.ts";
@@ -66,7 +67,9 @@ function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequ
 
 function readExpiry(text: string | undefined): number | null {
   if (text === undefined || text === "") return null;
-  const expiresAtMs = parsePicoTimestamp(text);
+  // As milliseconds, a number of seconds would be in 1970, and the stream would be gone at once.
+  const microseconds = /^\d+$/.test(text) ? parseEpoch(text, "s") : null;
+  const expiresAtMs = microseconds === null ? parsePicoTimestamp(text) : Number(microseconds / 1000n);
   if (expiresAtMs === null) {
     throw invalidField("header", PICO_HEADERS.expiresAt, "a UTC timestamp such as 2100-01-01T00:00:00Z, or unix milliseconds", text);
   }

@@ -1,7 +1,7 @@
 /** The read parameters `since` and `last`, which mean the same in both protocols. */
 import { PicoError } from "../../../lib/errors.ts";
 import type { LastPosition, SincePosition } from "../../../services/streams/read-position.ts";
-import { parseGivenTime, spellCompactTime } from "../../../services/values/given-time.ts";
+import { daysInMilliseconds, parseGivenTime, spellCompactTime } from "../../../services/values/given-time.ts";
 import { TextField } from "../../../wire/field-schemas.ts";
 import { parseStrictU64, toCount } from "../../../wire/integers.ts";
 import type { QueryParameters } from "../../../wire/query.ts";
@@ -9,13 +9,12 @@ import { invalidField } from "../../../wire/schema-check.ts";
 
 /** For the OpenAPI document. The values are checked when they are parsed. */
 export const RELATIVE_POSITION_FIELDS = {
-  since: TextField("Starts at the first record at or after this time, given in RFC 3339, as a date in UTC or in Unix milliseconds."),
+  since: TextField("Starts at the first record at or after this time, given in RFC 3339, as a date in UTC or as a Unix time."),
   last: TextField("Starts this many records before the tail."),
 };
 
-const TIME_FORMATS = "a time from 1970 on, in RFC 3339 (2030-01-31T12:00:00Z), as a date in UTC (2030-01-31) or in Unix milliseconds";
-/** Ten digits are the years 2001 to 2286 in seconds, but the first months of 1970 in milliseconds. */
-const UNIX_SECONDS = /^([1-9]\d{9})(?:\.(\d+))?$/;
+const TIME_FORMATS =
+  "a time from 1970 on, in RFC 3339 (2030-01-31T12:00:00Z), as a date in UTC (2030-01-31) or in Unix seconds or milliseconds";
 /** A space between a time of day and its offset is a `+` that the client did not escape. */
 const UNESCAPED_PLUS = /^([\d/-]+[T ]\d[\d:.,]* ?) (?=\d\d)/i;
 const DURATION = /^(?:now)?[ -]?(?:[\d.]{1,20} ?(?:ms|[smhdw]|sec|min|(?:second|minute|hour|day|week)s?)){1,5}(?: ago)?$/i;
@@ -40,16 +39,12 @@ function parseLast(text: string): number {
 }
 
 export function parseTimeParameter(name: string, text: string): number {
-  const [, seconds, fraction = ""] = UNIX_SECONDS.exec(text.trim()) ?? [];
-  if (seconds !== undefined) {
-    const unixMs = seconds + fraction.padEnd(3, "0").slice(0, 3);
-    throw invalidField("parameter", name, `in Unix milliseconds, not seconds (send ${unixMs})`, text);
-  }
   const spelling = spellCompactTime(text);
   if (spelling !== null) throw invalidField("parameter", name, `in Unix milliseconds, or a date with hyphens (send ${spelling})`, text);
-  const time = parseGivenTime(text.replace(UNESCAPED_PLUS, "$1+"));
+  const isDuration = DURATION.test(text) || daysInMilliseconds(text) !== null;
+  const time = isDuration ? "invalid" : parseGivenTime(text.replace(UNESCAPED_PLUS, "$1+"));
   if (time === "no_zone") throw invalidField("parameter", name, "a time with its zone, as in RFC 3339 (add Z for UTC)", text);
   if (time !== "invalid") return time.firstMs;
-  const hint = DURATION.test(text) ? ", not a duration (subtract it from the current time)" : "";
+  const hint = isDuration ? ", not a duration (subtract it from the current time)" : "";
   throw invalidField("parameter", name, TIME_FORMATS + hint, text);
 }

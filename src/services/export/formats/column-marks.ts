@@ -14,8 +14,10 @@
  */
 
 import { type ColumnType, DECIMAL_PRECISION_MAX, isNumberType } from "../../../domain/typed-column.ts";
+import { digitsOf } from "../../../lib/encoding/decimal-text.ts";
 import { unquote } from "../../../lib/encoding/json-text.ts";
-import { digitsOf, EPOCH_UNITS, isBareNumber } from "../../values/column-values.ts";
+import { EPOCH_UNITS } from "../../../wire/time-parser.ts";
+import { isBareNumber } from "../../values/column-values.ts";
 
 export type TimeUnit = (typeof EPOCH_UNITS)[number]["name"];
 export type DigitKind = "whole" | "scale";

@@ -11,10 +11,12 @@ import {
   TYPED_COLUMNS_MAX,
   type TypedColumn,
 } from "../../../domain/typed-column.ts";
+import { digitsOf } from "../../../lib/encoding/decimal-text.ts";
 import { unquote, visitMembers } from "../../../lib/encoding/json-text.ts";
 import { isText } from "../../../wire/json-object.ts";
+import { parseEpoch } from "../../../wire/time-parser.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
-import { digitsOf, holdsExactly, isBlank, parseEpoch, suitsDouble } from "../../values/column-values.ts";
+import { holdsExactly, isBlank, suitsDouble } from "../../values/column-values.ts";
 import { jsonOf } from "../../values/json-body.ts";
 import { defaultColumnName, PATH_BYTES_MAX } from "./column-list.ts";
 

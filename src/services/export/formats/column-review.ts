@@ -15,8 +15,9 @@ import {
   kindOf,
   type TypedColumn,
 } from "../../../domain/typed-column.ts";
+import { digitsOf } from "../../../lib/encoding/decimal-text.ts";
 import { unquote } from "../../../lib/encoding/json-text.ts";
-import { converterOf, digitsOf, holdsExactly, isBareNumber, isBlank, suitsDouble } from "../../values/column-values.ts";
+import { converterOf, holdsExactly, isBareNumber, isBlank, suitsDouble } from "../../values/column-values.ts";
 import { FieldFinder } from "../../values/field-finder.ts";
 import { type DeclaredField, isNotFinite, objectsOf, scaleOf } from "./column-proposal.ts";
 

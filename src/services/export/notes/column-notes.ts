@@ -18,7 +18,7 @@ import {
 } from "../../../domain/typed-column.ts";
 import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { ColumnNote, Remedy } from "../../../wire/files-status.ts";
-import { EPOCH_UNITS } from "../../values/column-values.ts";
+import { EPOCH_UNITS } from "../../../wire/time-parser.ts";
 import { columnsFlag, unusedColumnName } from "../formats/column-list.ts";
 import { digitCountIn, type Mark, type TimeUnit } from "../formats/column-marks.ts";
 

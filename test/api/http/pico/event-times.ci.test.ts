@@ -144,7 +144,7 @@ test.each([
     [post(name, "a", { "x-pico-key": "a" }), "send the header Pico-Key"],
     [post(name, "a", { "pico-evnet-time": NOON }), "send the header Pico-Event-Time"],
     [post(name, "a", { "pico-header-source": "shop" }), "send a JSON batch"],
-    [post(name, "a", { "pico-event-time": "1709294400" }), "looks like seconds"],
+    [post(name, "a", { "pico-event-time": "20240301" }), "looks like a date"],
     [postBatch(name, [{ body: "a" }], { "pico-key": "a" }), "put the key in each record"],
     [postBatch(name, [{ body: "a" }], { "pico-event-time": NOON }), "put the event time in each record"],
     [postBatch(name, [{ body: "a" }, { body: "b", event_time: "2024-03-01T12:00:00" }]), "records[1].event_time"],
@@ -162,7 +162,7 @@ test("the client refuses a time under another name, and where it cannot be store
   const stream = client.stream("/never-created");
   const loose = (value: object) => value as never;
   await expect(stream.append(loose({ body: "a", timestampMs: NOON_MS }))).rejects.toThrow("its time in eventTimeMs");
-  await expect(stream.append({ body: "a", eventTimeMs: NOON_MS / 1000 })).rejects.toThrow("looks like seconds");
+  await expect(stream.append({ body: "a", eventTimeMs: 20_240_301 })).rejects.toThrow("looks like a date");
   await expect(stream.append({ body: "a", eventTimeMs: new Date("soon") })).rejects.toThrow("is not a time");
   await expect(stream.append("a", loose({ eventTimeMs: NOON_MS }))).rejects.toThrow("would not be stored");
   await expect(stream.append("a", loose({ partitionKey: "a" }))).rejects.toThrow('no option "partitionKey"');

@@ -42,8 +42,8 @@ test.each([
 });
 
 test.each([
-  ["since=1896091200", "not seconds (send 1896091200000)"],
-  ["since=1896091200.25", "not seconds (send 1896091200250)"],
+  ["since=2592000000", "not a duration"],
+  ["since=2030013112", "send 2030-01-31T12:00:00Z"],
   ["since=2030", "send 2030-01-01)"],
   ["since=203002", "send 2030-02-01)"],
   ["since=20300131", "send 2030-01-31)"],
@@ -53,7 +53,7 @@ test.each([
   ["since=-1h30m", "not a duration"],
   ["since=now-5m", "not a duration"],
   ["since=2+days+ago", "not a duration"],
-  ["since=1896091200000000", 'in Unix milliseconds; it is "1896091200000000"'],
+  ["since=18960912000000000", 'in Unix seconds or milliseconds; it is "18960912000000000"'],
   ["since=31.01.2030", "in RFC 3339 (2030-01-31T12:00:00Z)"],
   ["since=2030-01-31T12:00:00", "in RFC 3339"],
   ["since=2030-02-30T12:00:00Z", "in RFC 3339"],

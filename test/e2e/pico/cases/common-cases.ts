@@ -301,6 +301,7 @@ export const commonCases: CaseList = [
         ["2100-01-01T00:00:00.5Z", "2100-01-01T00:00:00.500Z"],
         ["4102444800000", "2100-01-01T00:00:00Z"],
         ["4102444800001", "2100-01-01T00:00:00.001Z"],
+        ["4102444800", "2100-01-01T00:00:00Z"],
       ] as const) {
         const name = newName();
         status(await pico.put(name, { "pico-expires-at": given }), 201, given);
