@@ -18,6 +18,9 @@ cancelled.
 from ._client import Client
 from ._erasure import ErasureStatus
 from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze, StepError, StoredError
+from ._group.consumer import Consumer
+from ._group.description import GroupMember, GroupStatus, GroupUnit
+from ._group.group import Group
 from ._job_handle import CallStep, ChildCounts, JobHandle, JobStatus, Step, Wait
 from ._listing import Listing
 from ._new_jobs import NewJob
@@ -46,10 +49,15 @@ __all__ = [
     "Cancellation",
     "ChildCounts",
     "Client",
+    "Consumer",
     "DeadLetter",
     "DiscardedResults",
     "ErasureStatus",
     "FinishedJob",
+    "Group",
+    "GroupMember",
+    "GroupStatus",
+    "GroupUnit",
     "Job",
     "JobBatch",
     "JobError",

@@ -8,16 +8,17 @@ import os
 import ssl
 from collections.abc import Callable, Mapping
 from types import TracebackType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._appends import Appender
 from ._concurrency.loops import awaitable
 from ._concurrency.per_process import PerProcess
 from ._durations import DAY, Seconds, checked_seconds
+from ._group.group import Group
 from ._http.transport import Transport
 from ._listing import Listing, checked_page_size
 from ._new_jobs import Inject, checked_inject
-from ._paths import QUEUES_PATH, is_under_prefix
+from ._paths import GROUPS_PATH, QUEUES_PATH, is_under_prefix
 from ._queue.queue import Queue
 from ._result_waits import ResultWaits
 from ._sender import Sender
@@ -29,6 +30,8 @@ from ._worker.running import run_worker, run_worker_async
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+T = TypeVar("T")
 
 
 class Client:
@@ -96,13 +99,26 @@ class Client:
             starts_with: Lists only the names that begin with this text, in place of `prefix`.
             page_size: The most names that one request fetches, up to 1,000.
         """
+        return self._list(QUEUES_PATH, str, str, prefix, starts_with, page_size)
+
+    def group(self, name: str) -> Group:
+        """Returns the handle of a consumer group, without a request."""
+        return Group(self._transport, name)
+
+    def list_groups(self, *, prefix: str = "", starts_with: str = "", page_size: int | None = None) -> Listing[str]:
+        """Like `list_queues`, for consumer groups."""
+        return self._list(GROUPS_PATH, str, str, prefix, starts_with, page_size)
+
+    def _list(
+        self, path: str, read: Callable[[Any], T], name_of: Callable[[T], str], prefix: str, starts_with: str, page_size: int | None
+    ) -> Listing[T]:
         for name, value in (("prefix", prefix), ("starts_with", starts_with)):
             if not isinstance(value, str):
                 raise TypeError(f"{name} is {value!r}; pass a str")
         if prefix and starts_with:
             raise ValueError("prefix cannot be combined with starts_with; pass one of them")
         query: dict[str, object] = {"prefix": prefix or starts_with, "limit": checked_page_size(page_size)}
-        return Listing(self._transport, QUEUES_PATH, [query], "items", str, keeps=functools.partial(is_under_prefix, prefix))
+        return Listing(self._transport, path, [query], "items", read, keeps=lambda item: is_under_prefix(prefix, name_of(item)))
 
     def stream(self, name: str) -> Stream:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""

@@ -8,6 +8,7 @@ import urllib.parse
 #: A path under one of these is a route of the server, and not a stream.
 RESERVED_SEGMENTS = ("_sys", "_schemas", "_streams", "_groups")
 QUEUES_PATH = "/_sys/queues"
+GROUPS_PATH = "/_groups"
 REF = re.compile(r"[0-9a-z]{1,7}-[0-9]{1,15}-[0-9]{1,15}-[0-9]{1,15}")
 
 
@@ -31,6 +32,10 @@ def stream_path(name: str) -> str:
 
 def queue_path(name: str) -> str:
     return f"{QUEUES_PATH}/{_segment('queue', name, example='emails')}"
+
+
+def group_path(name: str) -> str:
+    return f"{GROUPS_PATH}/{_segment('group', name, example='billing')}"
 
 
 def schedule_path(queue: str, name: str) -> str:

@@ -1,0 +1,1 @@
+"""The handle of a topic, with its settings and its layout."""
