@@ -18,6 +18,7 @@ export type ErrorSubcode =
   | "erasure_running" // the request can succeed once the erasure in the detail `erasureId` is gone
   | "overloaded" // the node's disk, upload backlog or memory is full
   | "node_stopping" // another node will soon serve the request. `nodeStopping` in `lib/errors.ts` builds this error
+  | "wrong_cluster" // the request is meant for another cluster, which used to have this address
   | "schema_registry"; // records cannot be decoded, because the registry is missing or does not respond properly
 
 /** Returns the detail that gives a `PicoError` its subcode. */

@@ -19,6 +19,7 @@ import { contextForRead } from "../pipeline/hidden-errors.ts";
 import { revealJobOutput } from "../pipeline/job-outputs.ts";
 import { createOrKeep } from "../pipeline/keep-existing.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
+import { withNodeList } from "../pipeline/node-list-protocol.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
@@ -76,7 +77,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   };
   const { clock, observers, startGate, onInvariantBroken } = base;
   const routeOf: RouteLookup = (exchange) => findRoute("durableStreams", exchange, base)?.route;
-  const pipeline = new Pipeline(withHandovers(base, "durableStreams", routeOf, protocol), {
+  const pipeline = new Pipeline(withNodeList(base, "durableStreams", withHandovers(base, "durableStreams", routeOf, protocol)), {
     policy: originPolicyOf(base),
     clock,
     observer: observers?.durableStreams,

@@ -2,6 +2,7 @@
 
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { withHandovers } from "../pipeline/handover-protocol.ts";
+import { withNodeList } from "../pipeline/node-list-protocol.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { Pipeline } from "../pipeline/pipeline.ts";
 import type { RouteLookup } from "../proxy/resender.ts";
@@ -15,7 +16,7 @@ export function createPicoListener(base: ProtocolContext): HttpListener {
   const { log, clock, startGate, onInvariantBroken } = base;
   const protocol = picoProtocol(() => context, log);
   const routeOf: RouteLookup = (exchange) => findRoute("pico", exchange, base)?.route;
-  const pipeline = new Pipeline(withHandovers(base, "pico", routeOf, protocol), {
+  const pipeline = new Pipeline(withNodeList(base, "pico", withHandovers(base, "pico", routeOf, protocol)), {
     policy: originPolicyOf(base),
     clock,
     observer: base.observers?.pico,
