@@ -19,6 +19,8 @@ const WAIT_MS_MAX = 300_000;
 
 export interface SiteOptions {
   readonly executable: string;
+  /** The command for the processes with ample memory. @default the executable */
+  readonly ampleCommand?: readonly string[];
   readonly setup: (typeof SETUP_NAMES)[number];
   readonly limitBytes: number;
   /** Null for files. */
@@ -111,9 +113,9 @@ export class Site {
   }
 
   #spawn(memory: Memory, args: readonly string[]): ChildServer {
-    const { executable, minio } = this.options;
+    const { executable, minio, ampleCommand = [executable] } = this.options;
     const environment = { ...process.env, ...minio?.environment };
-    const command = memory === "limited" ? this.#group.wrap([this.#ownExecutable, ...args]) : [executable, ...args];
+    const command = memory === "limited" ? this.#group.wrap([this.#ownExecutable, ...args]) : [...ampleCommand, ...args];
     const child = new ChildServer(command, { environment, workingDirectory: process.cwd(), logPath: join(this.directory, "log") });
     const sampler = memory === "limited" ? setInterval(() => this.#notePeak(child), SAMPLE_MS) : undefined;
     const onExit = ({ signal }: ServerExit): void => {

@@ -15,6 +15,7 @@ const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
   "the cache of data objects": "blockCacheBytes",
   "the records of jobs that all queues read, deliver or cache": "queueRecordsBytes",
   "an exported file": "fileBytes",
+  "a [row of a table](tables.md#large-records) or of a Parquet file": "rowBytesMax",
   "the [wakes](#wakes) that are being delivered": "wakesBytes",
   "remembered [producers](#producers)": "producersBytesMax",
 };

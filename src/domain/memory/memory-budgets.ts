@@ -17,6 +17,9 @@ const PRODUCERS_SHARE_MAX = 1 / 4;
 /** Wakes get a share of the memory beyond what a small node needs for everything else. */
 const WAKES_SHARE = 1 / 4;
 const WAKES_EXCLUDED_BYTES = 192 * MIB;
+/** Encoding a row of a Parquet file takes up to this many times its size, beside the memory of an idle node. */
+const ROW_COPIES = 4;
+const ROW_EXCLUDED_BYTES = 112 * MIB;
 
 /** A budget at `MEMORY_BYTES_MIN`, `SMALL_MEMORY_BYTES` and `AMPLE_MEMORY_BYTES`. In between, it grows in a straight line. */
 interface Sizes {
@@ -180,6 +183,8 @@ export interface MemoryBudgets extends Readonly<Record<keyof typeof SIZES, numbe
   readonly openTransactionsBytes: number;
   /** The wakes that subscriptions are delivering. It keeps growing too, because a large node may have very many slow webhooks. */
   readonly wakesBytes: number;
+  /** One row of a Parquet file: its record, and the typed columns that repeat parts of it. It keeps growing, so that there is a remedy. */
+  readonly rowBytesMax: number;
 }
 
 export function budgetsFor(memoryBytes: number): MemoryBudgets {
@@ -191,8 +196,14 @@ export function budgetsFor(memoryBytes: number): MemoryBudgets {
     producersBytesMax,
     openTransactionsBytes: memoryBytes < AMPLE_MEMORY_BYTES ? producersBytesMax : Number.POSITIVE_INFINITY,
     wakesBytes,
+    rowBytesMax: Math.floor((Math.max(memoryBytes, MEMORY_BYTES_MIN) - ROW_EXCLUDED_BYTES) / ROW_COPIES),
     scarceBytes: memoryBytes < AMPLE_MEMORY_BYTES ? memoryBytes : null,
   };
+}
+
+/** Returns the least memory whose `rowBytesMax` allows such a row. */
+export function memoryForRow(rowBytes: number): number {
+  return ROW_EXCLUDED_BYTES + rowBytes * ROW_COPIES;
 }
 
 /** The budgets of a process with 2 GiB or more. */

@@ -13,9 +13,8 @@
  * decides its bytes. The plan's size is part of the stored command, but is not compared.
  */
 
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
-import { Semaphore } from "../../lib/async/semaphore.ts";
+import type { PageBounds } from "../../engine/read/stream-reader.ts";
 import { concatBytes } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -42,6 +41,7 @@ import type { FileColumn } from "./formats/column-extractor.ts";
 import type { ColumnMarks } from "./formats/column-marks.ts";
 import type { EncodingPriority } from "./formats/encoding-priority.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
+import { type FileMemory, LARGE_INPUT_BYTES, type Turn } from "./formats/file-memory.ts";
 import { holdsSameRecords } from "./formats/file-records.ts";
 import { dayEndMs, filePath, fileSource } from "./formats/paths.ts";
 import { dataFileKey } from "./iceberg/table-paths.ts";
@@ -52,7 +52,7 @@ import { widenColumns } from "./widening.ts";
 const PAGE_BYTES = 512 * 1024;
 /** Bounds the time that a page of tiny records takes to collect. */
 const PAGE_RECORDS = 5000;
-/** Only one file at a time may grow beyond this size. */
+/** A file needs the turn to grow beyond this size. */
 const SMALL_FILE_BYTES = 8 * MIB;
 /** A file's records take at most this share of its disk's available space. The file may be larger than they are, and a plan cannot shrink. */
 const SPACE_SHARE_MAX = 1 / 4;
@@ -72,8 +72,7 @@ export interface FileWriterDeps {
   readonly priority: EncodingPriority;
   /** A file ends at this size, of its records or of itself. @default from the budgets */
   readonly fileBytes?: number | undefined;
-  /** @default AMPLE_BUDGETS */
-  readonly budgets?: MemoryBudgets | undefined;
+  readonly fileMemory: FileMemory;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -111,13 +110,9 @@ export class FileWriter {
   /** Since the node started. */
   readonly counts = { files: 0, bytes: 0, misfits: 0 };
   readonly fileBytes: number;
-  readonly #budgets: MemoryBudgets;
-  /** Held by the one large new file in memory. A table's merge does not take it, because new rows would wait for the whole merge. */
-  readonly #largeFile = new Semaphore(1);
 
   constructor(private readonly deps: FileWriterDeps) {
-    this.#budgets = deps.budgets ?? AMPLE_BUDGETS;
-    this.fileBytes = deps.fileBytes ?? this.#budgets.fileBytes;
+    this.fileBytes = deps.fileBytes ?? deps.fileMemory.budgets.fileBytes;
   }
 
   /** Plans a file and creates it. */
@@ -138,7 +133,7 @@ export class FileWriter {
     }
     const key = this.#keyOf(entry, range);
     const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
-    const bytesMax = isTyped ? Math.min(this.fileBytes, this.#budgets.typedFileBytes) : this.fileBytes;
+    const bytesMax = isTyped ? Math.min(this.fileBytes, this.deps.fileMemory.budgets.typedFileBytes) : this.fileBytes;
     const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
     return this.#encode(entry, from, end, limits, async (file) => {
       await this.#requireWideColumns(entry, file);
@@ -264,7 +259,7 @@ export class FileWriter {
     { recordBytesMax, ...limits }: EncodeOptions,
     use: (file: EncodedFile) => Promise<void>,
   ): Promise<WrittenFile> {
-    const { clusterId, engine, schemas, openBuilder, priority, stopping } = this.deps;
+    const { clusterId, schemas, openBuilder, priority, fileMemory, stopping } = this.deps;
     const segment = entry.segment?.segmentId ?? 0;
     // Like the columns, these must be at least as new as the key of the file.
     const framedParts = framedPartsOf((tableExportOf(this.deps.metadata.view, scopeIdOf(entry)) ?? entry).settings);
@@ -276,19 +271,24 @@ export class FileWriter {
       columns: this.#columnsOf(entry),
       prefixed: this.#prefixedOf(entry),
       payloadPrefix: payloadsPrefix(clusterId),
+      rowBytesMax: fileMemory.budgets.rowBytesMax,
     };
     const builder = await openBuilder(options, schemas.lookUpFor(scopeIdOf(entry)));
     const chunks: Uint8Array[] = [];
-    let isLarge = false;
+    const turn = fileMemory.newTurn();
     const encodePages = async (): Promise<EncodedFile> => {
       let to = from;
       for (let recordBytes = 0; to < end && recordBytes < recordBytesMax; ) {
-        if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await this.#largeFile.acquire(stopping);
+        if (sizeOf(chunks) > SMALL_FILE_BYTES) await turn.take(stopping);
         if (stopping.aborted) throw new Superseded();
         const bytesMax = Math.min(PAGE_BYTES, recordBytesMax - recordBytes);
-        const page = await readForExport(engine, entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
-        recordBytes += bytesMax - page.bytesLeft;
-        const added = await builder.add(packPage(page.slices, page.next));
+        const page = await this.#readPage(entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax }, turn);
+        if (page === null) {
+          await turn.take(stopping);
+          continue;
+        }
+        recordBytes += page.recordBytes;
+        const added = await builder.add(page.batches);
         chunks.push(...added.chunks);
         to = added.next;
         if (added.isFull) break;
@@ -304,14 +304,25 @@ export class FileWriter {
       return { to: file.to, misfits: file.misfits };
     } finally {
       builder.close();
-      if (isLarge) this.#largeFile.release();
+      turn.release();
     }
   }
+
+  /** Returns null if the page is large and another file has the turn. Keeping the page during the wait would defeat the turn. */
+  async #readPage(entry: StreamEntry, bounds: PageBounds, turn: Turn): Promise<{ batches: BatchPage; recordBytes: number } | null> {
+    const { slices, next, bytesLeft } = await readForExport(this.deps.engine, entry, bounds);
+    if (batchBytesOf(slices) > LARGE_INPUT_BYTES && !turn.tryTake()) return null;
+    return { batches: packPage(slices, next), recordBytes: bounds.bytesMax - bytesLeft };
+  }
+}
+
+function batchBytesOf(slices: readonly PageSlice[]): number {
+  return slices.reduce((sum, { batch }) => sum + batch.byteLength, 0);
 }
 
 /** Copies the batches, which share their buffers with the caches. */
 function packPage(slices: readonly PageSlice[], to: number): BatchPage {
-  const bytes = new Uint8Array(slices.reduce((sum, { batch }) => sum + batch.byteLength, 0));
+  const bytes = new Uint8Array(batchBytesOf(slices));
   let at = 0;
   for (const { batch } of slices) {
     bytes.set(batch.bytes.subarray(batch.start, batch.end), at);

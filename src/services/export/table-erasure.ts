@@ -23,8 +23,9 @@ import { erasureMark, hasErasureMark } from "../../metadata/state/erasure-mark.t
 import { isStaleFile, type TableExport, type TablePointer } from "../../metadata/state/table-export.ts";
 import { columnsOfCopy } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
-import type { InputFile, MergeDeps, Rewrite, RewriteOptions } from "./iceberg/day-merge.ts";
+import type { Rewrite } from "./iceberg/day-merge.ts";
 import { erasedRowsOf } from "./iceberg/erased-rows.ts";
+import type { InputFile, MergeDeps, RewriteOptions } from "./iceberg/file-rewrite.ts";
 import type { Purge } from "./iceberg/next-version.ts";
 import { RowErasure } from "./iceberg/row-erasure.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";

@@ -5,6 +5,7 @@ import type { Clock, Timer } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { LookUpSchemas, RecordPart, SchemaId, SchemaSources } from "../../schemas/schema.ts";
 import type { AddedPage, AddedRows, BatchPage, FileEnd, FileOptions, OpenFileBuilder } from "./file-builder.ts";
+import type { RowGroup } from "./parquet-input.ts";
 
 const IDLE_MS = 10_000;
 
@@ -13,8 +14,7 @@ export interface BuilderRequest {
   readonly call:
     | { readonly method: "open"; readonly options: FileOptions }
     | { readonly method: "add"; readonly page: BatchPage }
-    | { readonly method: "addFile"; readonly file: Uint8Array }
-    | { readonly method: "addMoreRows" }
+    | { readonly method: "addRowGroup"; readonly group: RowGroup; readonly bytes: Uint8Array }
     | { readonly method: "finish" };
 }
 
@@ -59,11 +59,10 @@ export class BuilderThread {
     });
     return {
       add: (page) => this.#call({ fileId, call: { method: "add", page } }, [page.bytes.buffer]) as Promise<AddedPage>,
-      addFile: (bytes) => {
-        const file = bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes);
-        return this.#call({ fileId, call: { method: "addFile", file } }, [file.buffer as ArrayBuffer]) as Promise<AddedRows>;
+      addRowGroup: (group, given) => {
+        const bytes = given.length === given.buffer.byteLength ? given : new Uint8Array(given);
+        return this.#call({ fileId, call: { method: "addRowGroup", group, bytes } }, [bytes.buffer as ArrayBuffer]) as Promise<AddedRows>;
       },
-      addMoreRows: () => this.#call({ fileId, call: { method: "addMoreRows" } }) as Promise<AddedRows>,
       finish: () => this.#call({ fileId, call: { method: "finish" } }) as Promise<FileEnd>,
       close,
     };

@@ -1,7 +1,7 @@
 /** Takes the values of typed columns from JSON bodies, and counts and marks those that do not fit. */
 
 import type { TypedColumn } from "../../../domain/typed-column.ts";
-import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { decodeUtf8, utf8Decoder } from "../../../lib/bytes.ts";
 import { unquote } from "../../../lib/encoding/json-text.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
@@ -10,7 +10,7 @@ import { type ColumnValue, type Converter, converterOf, isBlank, isKeptAsDouble,
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
 import { addMarksOfTime, type ColumnMarks, type Mark, marksOfMisfit } from "./column-marks.ts";
-import type { FileRecord } from "./columns.ts";
+import type { FileRecord, StoredValue } from "./columns.ts";
 
 export interface FileColumn extends TypedColumn {
   /** The field id in Parquet and Iceberg. */
@@ -86,6 +86,11 @@ export class ColumnExtractor {
     return this.#values;
   }
 
+  /** Drops the last record's values, which keep its whole text in memory. */
+  forgetValues(): void {
+    this.#values.fill(null);
+  }
+
   /**
    * `json` is null if the body cannot be decoded. A row that is backfilled keeps its earlier value if the field is absent or null, because the
    * column may have taken that value from the field's previous name.
@@ -104,7 +109,8 @@ export class ColumnExtractor {
       const isAbsent = text !== null && !isPresent;
       let value = isPresent ? valueIn(text, slot, slot.field) : null;
       if (isAbsent && slot.formerFields.length > 0) value = valueInFormerField(text, slot, timestampMs);
-      if (isAbsent && earlierValues !== undefined) value = earlierValues(slot.column.id) ?? convertFormerValue(slot, earlierValues);
+      if (isAbsent && earlierValues !== undefined)
+        value = decoded(earlierValues(slot.column.id)) ?? convertFormerValue(slot, earlierValues);
       if (value === null && (text === null ? hasBody : isLoss(text, slot))) {
         if (isPresent) noteMisfit(slot, text.slice(slot.field.start, slot.field.end));
         else countMisfit(slot, [text === null ? "body" : "other"]);
@@ -120,10 +126,14 @@ export class ColumnExtractor {
   }
 }
 
+function decoded(value: StoredValue | null): ColumnValue | null {
+  return value instanceof Uint8Array ? utf8Decoder.decode(value) : value;
+}
+
 /** Converts the value that a row had before the column's type changed, and counts a misfit if the new type cannot hold it. */
-function convertFormerValue(slot: Slot, earlierValues: (columnId: number) => ColumnValue | null): ColumnValue | null {
+function convertFormerValue(slot: Slot, earlierValues: (columnId: number) => StoredValue | null): ColumnValue | null {
   for (const { id, type } of slot.column.former ?? []) {
-    const earlier = earlierValues(id);
+    const earlier = decoded(earlierValues(id));
     if (earlier === null) continue;
     const json = jsonOfValue(type, earlier);
     const value = slot.convert(json);

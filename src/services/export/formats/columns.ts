@@ -24,8 +24,11 @@ export interface FileRecord extends StoredRecord {
   readonly bodyWithTypes?: Uint8Array | undefined;
   /** Present if the record was read back from a table, whose files can mix segments. */
   readonly segment?: number;
-  readonly typedValues?: (columnId: number) => ColumnValue | null;
+  readonly typedValues?: (columnId: number) => StoredValue | null;
 }
+
+/** The value of a typed column as a file has it. Text is in UTF-8. */
+export type StoredValue = ColumnValue | Uint8Array;
 
 export interface FilePayload {
   readonly objectKey: string;

@@ -15,6 +15,8 @@ export interface EncoderOptions {
   readonly prefixed?: readonly string[];
   /** The typed columns get only the `typedValues` of the records, and nothing from their bodies. @default false */
   readonly isCopy?: boolean;
+  /** In Parquet, `add` throws if a body and the values that it gives to typed columns are larger together. @default no limit */
+  readonly rowBytesMax?: number;
 }
 
 /**

@@ -15,6 +15,11 @@ export function addRow(rows: RowSet, position: number): void {
   rows.size += 1;
 }
 
+export function hasAllRows(rows: RowSet, first: number, count: number): boolean {
+  for (let position = first; position < first + count; position++) if (!hasRow(rows, position)) return false;
+  return true;
+}
+
 export function hasRow({ bits }: RowSet, position: number): boolean {
   return ((bits[position >>> 3] ?? 0) & (1 << (position & 7))) !== 0;
 }

@@ -2,6 +2,7 @@
 
 import { systemHeap } from "../../../domain/memory/memory-governor.ts";
 import { messageOf } from "../../../lib/errors.ts";
+import { freeBuffer } from "../../../lib/memory.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { SchemaSources } from "../../schemas/schema.ts";
 import type { BuilderRequest, BuilderResponse, SchemasReply, SchemasRequest } from "./builder-thread.ts";
@@ -29,12 +30,25 @@ async function run({ fileId, call }: BuilderRequest): Promise<AddedPage | AddedR
   }
   const builder = builders.get(fileId);
   if (builder === undefined) throw new Error("the file is not open");
-  if (call.method === "add") return builder.add(call.page);
   if (call.method === "finish") return builder.finish();
-  const added = await (call.method === "addFile" ? builder.addFile(call.file) : builder.addMoreRows());
-  // Reading a large file back would leave hundreds of MiB of garbage.
-  if (added.chunks.length > 0) systemHeap.collect(true);
+  if (call.method === "addRowGroup") {
+    uncollectedBytes += call.group.uncompressedBytes;
+    const added = await builder.addRowGroup(call.group, call.bytes);
+    // Rows leave far more garbage than their size, which a dictionary makes smaller still.
+    if (added.chunks.length > 0) uncollectedBytes += COLLECTION_BYTES;
+    return added;
+  }
+  uncollectedBytes += call.page.bytes.length;
+  const added = await builder.add(call.page);
+  freeBuffer(call.page.bytes);
   return added;
+}
+
+function collectGarbage(): void {
+  uncollectedBytes = 0;
+  // The runtime keeps the last text that a regular expression has matched, which may be a whole record.
+  /./.exec(" ");
+  systemHeap.collect(true);
 }
 
 self.onmessage = async ({ data }: MessageEvent<BuilderRequest | SchemasReply | { readonly closedId: number }>): Promise<void> => {
@@ -51,8 +65,5 @@ self.onmessage = async ({ data }: MessageEvent<BuilderRequest | SchemasReply | {
   } catch (error) {
     self.postMessage({ fileId, problem: messageOf(error) } satisfies BuilderResponse);
   }
-  if (data.call.method === "add") uncollectedBytes += data.call.page.bytes.length;
-  if (uncollectedBytes < COLLECTION_BYTES) return;
-  uncollectedBytes = 0;
-  systemHeap.collect(true);
+  if (uncollectedBytes >= COLLECTION_BYTES) collectGarbage();
 };

@@ -9,7 +9,8 @@ import { MIB } from "../../../lib/units.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { type Backfill, isStaleFile } from "../../../metadata/state/table-export.ts";
 import type { ColumnMarks } from "../formats/column-marks.ts";
-import { bytesOf, type InputFile, type MergeDeps, type Rewrite, type RewriteOptions, recordsOf, rewriteFiles } from "./day-merge.ts";
+import type { Rewrite } from "./day-merge.ts";
+import { bytesOf, type InputFile, type MergeDeps, type RewriteOptions, recordsOf, rewriteFiles } from "./file-rewrite.ts";
 import type { DataFile } from "./manifest.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import type { TableVersion } from "./table-metadata.ts";
@@ -20,7 +21,7 @@ const STEP_BYTES = 64 * MIB;
 const STEP_OUTPUTS_MAX = 64;
 
 export interface BackfillPlan {
-  /** Each is one large file, or small ones of the same day, and becomes one file. */
+  /** Each is one large file, or small ones of the same day, which are rewritten together. */
   readonly groups: readonly (readonly InputFile[])[];
   /** In this step and all later ones. */
   readonly remainingRecords: number;
@@ -54,13 +55,15 @@ export async function backfillFiles(
   { groups }: BackfillPlan,
   options: RewriteOptions & { readonly backfill: Backfill },
 ): Promise<Rewrite & { readonly marks: readonly ColumnMarks[] }> {
+  const inputs: InputFile[] = [];
   const outputs: DataFile[] = [];
   const allMarks: ColumnMarks[] = [];
   const counts = new Map<number, number>();
   try {
     for (const group of groups) {
-      const { output, misfits, marks } = await rewriteFiles(deps, directory, group, options);
-      outputs.push(output);
+      const { outputs: written, misfits, marks } = await rewriteFiles(deps, directory, group, options);
+      inputs.push(...group);
+      outputs.push(...written);
       allMarks.push(...marks);
       for (const { columnId, count } of misfits) counts.set(columnId, (counts.get(columnId) ?? 0) + count);
     }
@@ -69,5 +72,5 @@ export async function backfillFiles(
   }
   const misfits = [...counts].map(([columnId, count]): Misfits => ({ columnId, count }));
   const filled = { backfillId: options.backfill.id, recordCount: recordsOf(outputs), misfits };
-  return { inputs: groups.slice(0, outputs.length).flat(), outputs, filled, marks: allMarks };
+  return { inputs, outputs, filled, marks: allMarks };
 }

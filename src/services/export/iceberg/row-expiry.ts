@@ -7,7 +7,8 @@
  */
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { DAY_MS } from "../formats/paths.ts";
-import type { InputFile, Rewrite } from "./day-merge.ts";
+import type { Rewrite } from "./day-merge.ts";
+import type { InputFile } from "./file-rewrite.ts";
 import { liveFileCount, type ManifestFile } from "./manifest-list.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import type { TableVersion } from "./table-metadata.ts";

@@ -2,9 +2,10 @@
 
 import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
 import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
-import { messageOf, PicoError } from "../../../lib/errors.ts";
+import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import { loadParquet } from "../formats/load-encoder.ts";
+import type { RangeReader } from "../formats/parquet-input.ts";
 import { type DataFile, decodeManifest, encodeMetrics, type ManifestEntry } from "./manifest.ts";
 import { decodeManifestList, type ManifestFile } from "./manifest-list.ts";
 import { decodeTableMetadata, type Snapshot, type TableVersion } from "./table-metadata.ts";
@@ -50,6 +51,13 @@ export class TableDirectory {
     return bytes;
   }
 
+  /** A file of up to `wholeBytesMax` is read now, in one request. */
+  async openDataFile({ url, sizeBytes }: Pick<DataFile, "url" | "sizeBytes">, wholeBytesMax: number): Promise<RangeReader> {
+    if (sizeBytes > wholeBytesMax) return { sizeBytes, read: (start, end) => this.read(url, { start, end }) };
+    const whole = await this.read(url);
+    return { sizeBytes: whole.length, read: async (start, end) => whole.subarray(start, end) };
+  }
+
   metadataUrl(version: number): string {
     return this.urlOf(metadataKey(this.key, version));
   }
@@ -91,7 +99,7 @@ export class TableDirectory {
       const statistics = readStatistics(tail);
       return { url, day: dayOfDataFile(key), recordCount: statistics.recordCount, sizeBytes, metrics: encodeMetrics(statistics) };
     } catch (error) {
-      throw new PicoError("corrupt", `${url} is damaged: ${messageOf(error)}`, { where: url }, error);
+      throw asDamage(url, error);
     }
   }
 
@@ -144,6 +152,11 @@ export class TableDirectory {
   async #exists(url: string): Promise<boolean> {
     return (await this.store.size(keyOfUrl(this.key, url))) !== null;
   }
+}
+
+/** For an error from reading a data file. One of the store stays as it is. */
+export function asDamage(url: string, error: unknown): PicoError {
+  return isPicoError(error) ? error : new PicoError("corrupt", `${url} is damaged: ${messageOf(error)}`, { where: url }, error);
 }
 
 function missing(url: string, remedy: string = REBUILD_REMEDY): PicoError {

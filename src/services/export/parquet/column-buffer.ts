@@ -1,12 +1,15 @@
 /** Collects one column of a row group, with its values already in Parquet's plain encoding. */
 import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { ColumnValue } from "../../values/column-values.ts";
 import type { Leaf } from "./leaves.ts";
 
 /** A byte array starts with its length. */
 export const LENGTH_BYTES = 4;
 const CAPACITY_MIN = 256;
+/** A column that is larger has a large record, which says little about the next row group. */
+const EXPECTED_BYTES_MAX = 5 * MIB;
 const SPARE_FACTOR = 1.125;
 /** Up to this length, a loop over the characters is faster than calling the encoder. */
 const SHORT_TEXT_LENGTH = 64;
@@ -43,7 +46,7 @@ export class ColumnBuffer {
 
   /** Also releases the memory, because a caller may keep many idle files open. */
   clear(): void {
-    this.#capacityMin = Math.max(CAPACITY_MIN, Math.ceil(this.sizeBytes * SPARE_FACTOR));
+    this.#capacityMin = Math.max(CAPACITY_MIN, Math.ceil(Math.min(this.sizeBytes, EXPECTED_BYTES_MAX) * SPARE_FACTOR));
     freeBuffer(this.#bytes);
     this.#bytes = EMPTY_BYTES;
     this.#view = NO_VIEW;
@@ -87,22 +90,22 @@ export class ColumnBuffer {
     this.#bytes.set(value, at + LENGTH_BYTES);
   }
 
-  /** The value must be of the column's type. */
-  add(value: ColumnValue | null): void {
+  /** The value must be of the column's type. Text may be given in UTF-8. */
+  add(value: ColumnValue | Uint8Array | null): void {
     if (value === null) this.addNull();
     else if (typeof value === "string") this.#addText(value);
     else if (typeof value === "boolean") this.#addBoolean(value);
     else if (typeof value === "number") this.#addNumber(value);
-    else this.#addBigInt(value);
+    else if (typeof value === "bigint") this.#addBigInt(value);
+    else this.addBytes(value);
   }
 
   #addText(text: string): void {
-    if (text.length > SHORT_TEXT_LENGTH || !this.#copyAscii(text)) {
-      this.addBytes(utf8Encoder.encode(text));
-      return;
-    }
-    const at = this.#startValue(LENGTH_BYTES + text.length);
-    this.#view.setUint32(at, text.length, true);
+    const isCopied = text.length <= SHORT_TEXT_LENGTH && this.#copyAscii(text);
+    const sizeBytes = isCopied ? text.length : Buffer.byteLength(text);
+    const at = this.#startValue(LENGTH_BYTES + sizeBytes);
+    this.#view.setUint32(at, sizeBytes, true);
+    if (!isCopied) utf8Encoder.encodeInto(text, this.#bytes.subarray(at + LENGTH_BYTES, this.sizeBytes));
   }
 
   /** Copies the text to where the next value's bytes belong. Returns false if it is not ASCII. */

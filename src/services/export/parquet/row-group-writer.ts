@@ -1,6 +1,7 @@
 /** Turns the buffers of a file's columns into row groups, and those into a file. */
 import type { SchemaElement } from "hyparquet";
 import { concatBytes } from "../../../lib/bytes.ts";
+import { freeBuffer } from "../../../lib/memory.ts";
 import { ColumnBuffer } from "./column-buffer.ts";
 import { type ChunkOptions, type ColumnChunk, encodeChunk } from "./column-chunk.ts";
 import { encodeFooter, MAGIC, type RowGroup } from "./footer.ts";
@@ -58,6 +59,7 @@ export class RowGroupWriter {
 
   #takeOutput(): Uint8Array {
     const output = concatBytes(this.#parts);
+    for (const part of this.#parts) freeBuffer(part);
     this.#parts = [];
     return output;
   }

@@ -30,7 +30,7 @@ async function startHeldRewrite(stage: Stage, kind: string): Promise<{ release()
   const { read } = stage.store;
   let isHeld = false;
   const reads = spyOn(stage.store, "read").mockImplementation(async (key, range) => {
-    if (key.endsWith(".parquet") && range === undefined) {
+    if (key.endsWith(".parquet")) {
       isHeld = true;
       await released.promise;
     }

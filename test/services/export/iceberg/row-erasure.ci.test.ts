@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { FIRST_COLUMN_ID } from "../../../../src/metadata/state/table-export.ts";
 import { BuilderThread } from "../../../../src/services/export/formats/builder-thread.ts";
 import { EncodingPriority } from "../../../../src/services/export/formats/encoding-priority.ts";
+import { FileMemory } from "../../../../src/services/export/formats/file-memory.ts";
 import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";
 import { findRows, type RowFilter } from "../../../../src/services/export/formats/parquet-input.ts";
 import { RowErasure } from "../../../../src/services/export/iceberg/row-erasure.ts";
@@ -137,7 +138,13 @@ async function eraseFirstRows(file: Uint8Array): Promise<Map<number | undefined,
   const directory = new TableDirectory(new TestFileStore("fake:"), "_iceberg/s/0-1");
   const key = dataFileKey(directory.key, 0, "1-0", random);
   await directory.store.create(key, file);
-  const deps = { random, openBuilder: thread.open, priority: new EncodingPriority(clock), stopping: new AbortController().signal };
+  const deps = {
+    random,
+    openBuilder: thread.open,
+    priority: new EncodingPriority(clock),
+    fileMemory: new FileMemory(),
+    stopping: new AbortController().signal,
+  };
   const erasure = new RowErasure(deps, { matchesKey: () => true, matchesPosition: ({ offset }) => offset < 2 }, "-e1t1");
   const columns = [{ id: N, name: "n", path: "n", type: "double" }] as const;
   const options = { columns, backfill: undefined, framedParts: [], isCopy: true, lookUp: async () => new Map() };
