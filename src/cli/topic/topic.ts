@@ -1,6 +1,7 @@
 /** `pico topic`: shows and changes a topic's segments and settings. */
 import type { GroupDetails } from "../framework/command-group.ts";
 import { TOPIC_DESCRIBE_COMMAND } from "./describe.ts";
+import { TOPIC_DROP_TABLE_COMMAND } from "./drop-table.ts";
 import { TOPIC_FLUSH_COMMAND } from "./flush.ts";
 import { TOPIC_MERGE_COMMAND, TOPIC_SPLIT_COMMAND } from "./reshape.ts";
 import { TOPIC_SET_COMMAND } from "./set.ts";
@@ -14,6 +15,6 @@ export const TOPIC_GROUP: GroupDetails = {
       "work on topics too. A stream counts as a topic with one partition.",
   ],
   flags: [],
-  commands: [TOPIC_DESCRIBE_COMMAND, TOPIC_SPLIT_COMMAND, TOPIC_MERGE_COMMAND, TOPIC_SET_COMMAND, TOPIC_FLUSH_COMMAND],
+  commands: [TOPIC_DESCRIBE_COMMAND, TOPIC_SPLIT_COMMAND, TOPIC_MERGE_COMMAND, TOPIC_SET_COMMAND, TOPIC_FLUSH_COMMAND, TOPIC_DROP_TABLE_COMMAND],
   misplaced: new Map(Object.entries(STREAM_COMMANDS).map(([tried, command]) => [tried, `use pico ${command}, which also works on topics`])),
 };

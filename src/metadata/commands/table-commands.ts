@@ -91,6 +91,11 @@ export const TABLE_COMMANDS = {
     since: 17,
     fields: { scopeId: varint, schemaId: varint, prefixed: list(text), columnNames: list(text) },
   },
+  /**
+   * Turns the export to the table off, forgets the table, and posts the notice with which its `directory` is deleted. The scope is null for
+   * a table that the view no longer has. `noticeId` must be a stream id that the proposer has reserved.
+   */
+  drop_table: { number: 185, since: 18, fields: { scopeId: optional(varint), tableId: varint, directory: text, noticeId: varint } },
 } satisfies CommandDefinitions;
 
 export type TableCommand = CommandIn<typeof TABLE_COMMANDS>;

@@ -2,12 +2,12 @@
 import { unavailable } from "../../lib/errors.ts";
 import type { Metadata } from "./metadata.ts";
 
-const SETTINGS = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null };
+export const NOTICE_SETTINGS = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null };
 
 /** Needs no WAL, so a node can call it before it serves. It is safe to repeat. `streamId` must be one that the proposer has reserved. */
 export async function postNotice(metadata: Pick<Metadata, "view" | "propose">, name: string, streamId: number): Promise<void> {
   if (metadata.view.streamByName(name) !== null) return;
-  const outcome = await metadata.propose({ type: "create_stream", streamId, name, settings: SETTINGS, isClosed: false, fork: null })
+  const outcome = await metadata.propose({ type: "create_stream", streamId, name, settings: NOTICE_SETTINGS, isClosed: false, fork: null })
     .outcome;
   if (!outcome.applied && outcome.code !== "name_taken") throw unavailable(`the notice "${name}" was rejected (${outcome.code})`);
 }

@@ -129,6 +129,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "flush_table", scopeId: 7 }, "9a07"],
   [{ type: "fail_table", scopeId: 7, reason: null }, "9b0700"],
   [{ type: "forget_table", scopeId: 7, tableId: 5 }, "9c0705"],
+  [{ type: "drop_table", scopeId: 7, tableId: 5, directory: "d", noticeId: 9 }, "b9010705016409"],
   [{ type: "set_columns", scopeId: 7, columns: [{ name: "a", type: "decimal(9,2)", path: "b" }] }, "aa070101610709020162"],
   [{ type: "start_backfill", scopeId: 7, columns: [{ name: "a", type: "date", path: "b" }] }, "ab07010161080162"],
   [{ type: "count_backfill", scopeId: 7, backfillId: 2, version: 3, remainingRecords: 9 }, "ac07020309"],

@@ -2,6 +2,7 @@
 
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { PRIVATE_STREAM_PREFIX } from "../../../src/metadata/state/entries.ts";
+import { isDropNotice } from "../../../src/metadata/state/dropped-tables.ts";
 import { isLossNotice } from "../../../src/metadata/state/losses.ts";
 import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/definitions/queue-service.ts";
@@ -39,7 +40,7 @@ export function isDeletableHiddenStream(name: string): boolean {
 
 /** No run deletes such a stream, except for those above, so its name identifies it. */
 export function isHiddenStream(name: string): boolean {
-  if (isLossNotice(name) || name.startsWith("kept ")) return true;
+  if (isLossNotice(name) || isDropNotice(name) || name.startsWith("kept ")) return true;
   return [
     groupStreamName(""),
     queueStreamName(""),

@@ -19,6 +19,7 @@
 import { formatRegistration } from "../../../domain/identity/registration.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { Mirror } from "../../../metadata/mirror/mirror.ts";
+import { dropNotices } from "../../../metadata/state/dropped-tables.ts";
 import { remainsNotices } from "../../../metadata/state/kept-remains.ts";
 import { lossNotices } from "../../../metadata/state/losses.ts";
 import { copyRefusal, describeAccepted } from "../../consistency/obstacles.ts";
@@ -104,7 +105,8 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   const { index: mirroredIndex, rowSum } = metadata.stateHash();
   const mirroredAtMs = metadata.view.appliedAtMs;
   // An earlier attempt may have mirrored its notices.
-  const streams = metadata.view.streamCount - lossNotices(metadata.view).length - remainsNotices(metadata.view).length;
+  const notices = [...lossNotices(metadata.view), ...remainsNotices(metadata.view), ...dropNotices(metadata.view)];
+  const streams = metadata.view.streamCount - notices.length;
   await assertMarkerReached(options, log);
   const takenBack = await recreateRegistrations(options, log);
   const wal = await scanWals(options, log);

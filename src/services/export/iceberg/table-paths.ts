@@ -15,6 +15,7 @@ const NAME_RANDOM_BYTES = 8;
 const NAME_END = `(?:${ERASURE_MARK_PATTERN})?-[0-9a-f]{${2 * NAME_RANDOM_BYTES}}`;
 const DATA_FILE = new RegExp(`^/data/[\\d-]+/(?:\\d+-\\d+|merged)(?:-b\\d+)?${NAME_END}\\.parquet$`);
 const AVRO_FILE = new RegExp(`^/metadata/(?:manifest|snap)-\\d+${NAME_END}\\.avro$`);
+const VERSION_FILE = /^\/metadata\/(?:v\d+\.metadata\.json(?:\.discarded)?|version-hint\.text)$/;
 
 export function tableDirectory(streamName: string, clusterIdentity: string, tableId: number): string {
   return `${TABLES_ROOT}/${streamDirectory(streamName)}/${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${tableId}`;
@@ -49,6 +50,11 @@ export function avroFileKey(directory: string, label: string, random: Random): s
 export function isDataOrAvroFile(directory: string, key: string): boolean {
   const path = key.slice(directory.length);
   return key.startsWith(directory) && (DATA_FILE.test(path) || AVRO_FILE.test(path));
+}
+
+/** Like `isDataOrAvroFile`, for every kind of file that the server writes for the table. */
+export function isFileOfTable(directory: string, key: string): boolean {
+  return isDataOrAvroFile(directory, key) || (key.startsWith(directory) && VERSION_FILE.test(key.slice(directory.length)));
 }
 
 export function metadataKey(directory: string, version: number): string {

@@ -98,6 +98,7 @@ test("each background loop reports its last success", async () => {
     "store_watch",
     "subscriptions",
     "table_commits",
+    "table_drops",
     "token_expiry",
     "topic_scaling",
     "topic_segments",

@@ -5,6 +5,7 @@
 import { type ListPage, listAll, type ObjectStore } from "../../../../io/storage/object-store.ts";
 import { isPicoError, messageOf } from "../../../../lib/errors.ts";
 import type { MetadataLog } from "../../../../metadata/metadata-log.ts";
+import { isInDroppedTable } from "../../../../metadata/state/dropped-tables.ts";
 import { IDENTITY_DIGITS } from "../../../../services/export/formats/paths.ts";
 import { TableDirectory, type TableStore } from "../../../../services/export/iceberg/table-directory.ts";
 import type { TableVersion } from "../../../../services/export/iceberg/table-metadata.ts";
@@ -44,7 +45,7 @@ export async function findFormerTables(files: ListedTableStore, metadata: Metada
   }
 }
 
-/** `keys` are those of tables or of their files. Returns the keys of the cluster's former tables among them. */
+/** `keys` are those of tables or of their files. Returns the keys of the cluster's former tables among them, without dropped ones. */
 export function selectFormerTables(keys: readonly string[], files: TableStore, metadata: MetadataLog): string[] {
   const current = new Set([...tableScopeIds(metadata.view)].map((scopeId) => findTable(metadata, files, scopeId)?.directory.key));
   const ownPrefix = `${metadata.clusterIdentity.slice(0, IDENTITY_DIGITS)}-`;
@@ -53,7 +54,8 @@ export function selectFormerTables(keys: readonly string[], files: TableStore, m
     const [, , name = ""] = key.split("/");
     return name.startsWith(ownPrefix) && Number(name.slice(ownPrefix.length)) <= metadata.view.appliedIndex;
   };
-  return [...new Set(keys.map(tableDirectoryOfKey))].filter((key) => hasExisted(key) && !current.has(key));
+  const isFormer = (key: string): boolean => hasExisted(key) && !current.has(key) && !isInDroppedTable(metadata.view, key);
+  return [...new Set(keys.map(tableDirectoryOfKey))].filter(isFormer);
 }
 
 /** Whether the directory was copied or renamed from another table's. A move of the files root changes no key, and so does not count. */

@@ -39,8 +39,8 @@ export async function keepUnlistedTables(clusterId: string, source: Source, arch
 }
 
 /**
- * Returns an obstacle for each former table that has vanished, by the table's key. Removing its directory is how a table is dropped, but a
- * wrong `--files` or a lost disk looks the same. So every backup reports the table until it is back, or the operator has confirmed that.
+ * Returns an obstacle for each former table that has vanished, by the table's key. Nobody has dropped it, so the cause may be a wrong
+ * `--files` or a lost disk. Every backup reports the table until it is back, or the operator has accepted the loss.
  */
 export function findVanishedTables(source: Source, previous: Generation | undefined, copied: CopiedSetup): Map<string, Obstacle> {
   const vanished = new Map<string, Obstacle>();
