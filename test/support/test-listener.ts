@@ -72,6 +72,7 @@ export function testContext(
     committed: NOTHING_COMMITTED,
     access: "auth_off",
     isReady: () => true,
+    appendTargets: () => null,
     eventTimes: { admit: (_name, records) => records },
     clock,
     random: systemRandom,

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
-import { PICO_BINARY_BATCH_TYPE } from "../../../src/wire/header-names.ts";
+import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../src/wire/header-names.ts";
 import { TestProvider } from "../../../test/support/oidc-provider.ts";
 import { sendAll } from "../../lib/bulk.ts";
 import { fetchJson } from "../../lib/local-cluster.ts";
@@ -56,6 +56,17 @@ const LOOKUP_BY_REF: Work = {
   },
 };
 
+const JSON_BATCHES_WITHOUT_KEYS: Work = {
+  name: "JSON batches without keys",
+  size: EVENT_COUNT,
+  run: (trial) =>
+    measureBatches(trial, trial.streamUrl, { "content-type": PICO_JSON_BATCH_TYPE }, (events) =>
+      JSON.stringify({ records: events.map((event) => ({ body: JSON.stringify(event) })) }),
+    ),
+};
+
+const OF_LINES = { ...OF_EVENTS, floor: JSON_BATCHES_WITHOUT_KEYS, needs: "keyField" } as const;
+
 export const HTTP_ROWS: readonly Row[] = [
   {
     name: "HTTP: single appends",
@@ -88,6 +99,8 @@ export const HTTP_ROWS: readonly Row[] = [
         JSON.stringify({ records: events.map((event) => ({ key: event.customer, event_time: event.at, body: JSON.stringify(event) })) }),
       ),
   },
+  { name: "HTTP: JSON lines", ...OF_LINES, run: (trial) => measureLines(trial, "") },
+  { name: "HTTP: JSON lines with a key field", ...OF_LINES, run: (trial) => measureLines(trial, "?keyField=customer") },
   {
     name: "HTTP: batches with zstd",
     ...OF_EVENTS,
@@ -194,6 +207,12 @@ async function measureBatches(
   });
   await trial.checkStored();
   return cost;
+}
+
+function measureLines(trial: Trial, query: string): Promise<Cost> {
+  return measureBatches(trial, trial.streamUrl + query, { "content-type": "application/x-ndjson" }, (events) =>
+    events.map((event) => `${JSON.stringify(event)}\n`).join(""),
+  );
 }
 
 /** The lookups are spread over all jobs, and their number does not depend on the size. */

@@ -23,3 +23,8 @@ export function hasMediaTypeSyntax(text: string): boolean {
 export function isJsonMime(mime: string): boolean {
   return mime === "application/json" || mime.endsWith("+json");
 }
+
+/** Whether a body of this MIME type has one JSON value on each line. */
+export function isJsonLinesMime(mime: string): boolean {
+  return mime === "application/x-ndjson" || mime === "application/jsonl" || mime === "application/ndjson";
+}

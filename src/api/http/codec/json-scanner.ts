@@ -47,6 +47,8 @@ export interface ScanOptions {
   /** Allows further top-level values, and is called with the position of each. */
   readonly onNextValue?: (at: number) => void;
   readonly valuesMax?: number;
+  /** Makes the error for invalid JSON, given a position. @default one that speaks of the whole body */
+  readonly invalid?: (at: number) => PicoError;
 }
 
 export const CHECK_ONLY: ScanOptions = { arrayDepth: -1, onArrayMark: () => {} };
@@ -61,26 +63,39 @@ export class JsonScanner {
   /** The previous step ended inside a string. */
   #isInString = false;
   #firstValueAt = -1;
+  /** Nothing at or after this position belongs to the text. */
+  #end: number;
   readonly #text: JsonText;
+  readonly #invalid: (at: number) => PicoError;
 
   constructor(
     private readonly body: Uint8Array,
     private at: number,
     private readonly options: ScanOptions,
   ) {
+    this.#end = body.length;
     this.#text = new JsonText(body);
+    this.#invalid = options.invalid ?? ((position) => invalidBody(`body is not JSON: ${describeUnexpected(body, position)}`));
   }
 
-  /** Scans the next few KiB. Returns true at the end of the body. */
+  /** Begins another text, after the previous one is complete. The byte at `end`, if there is one, must be a line ending. */
+  restart(start: number, end: number): void {
+    this.at = start;
+    this.#end = end;
+    this.#expected = "value";
+    this.#firstValueAt = -1;
+  }
+
+  /** Scans the next few KiB. Returns true at the end of the text. */
   step(): boolean {
     const { body } = this;
     const { arrayDepth, onArrayMark, onSpace, onNextValue, valuesMax = Number.POSITIVE_INFINITY } = this.options;
-    const stop = Math.min(body.length, this.at + STEP_BYTES);
+    const stop = Math.min(this.#end, this.at + STEP_BYTES);
     let at = this.#isInString ? this.#scanString(this.at, stop) : this.at;
     while (at < stop) {
       const byte = body[at] ?? 0;
       if (byte <= SPACE) {
-        if (!WHITE_SPACE.has(byte)) throw unexpected(body, at);
+        if (!WHITE_SPACE.has(byte)) throw this.#invalid(at);
         onSpace?.(at);
         at += 1;
         continue;
@@ -99,16 +114,16 @@ export class JsonScanner {
         onNextValue(at);
         this.#expected = "value";
       } else if (expected === "commaOrEnd") {
-        if (byte !== COMMA || depth === 0) throw unexpected(body, at);
+        if (byte !== COMMA || depth === 0) throw this.#invalid(at);
         if (depth === arrayDepth && !isInObject) onArrayMark(at);
         this.#expected = isInObject ? "key" : "value";
         at += 1;
       } else if (expected === "colon") {
-        if (byte !== COLON) throw unexpected(body, at);
+        if (byte !== COLON) throw this.#invalid(at);
         this.#expected = "value";
         at += 1;
       } else if (expected === "key" || expected === "firstKey") {
-        if (byte !== QUOTE) throw unexpected(body, at);
+        if (byte !== QUOTE) throw this.#invalid(at);
         this.#expected = "colon";
         at = this.#scanString(at + 1, stop);
       } else if (++this.#valueCount > valuesMax) {
@@ -120,12 +135,12 @@ export class JsonScanner {
       } else {
         this.#expected = "commaOrEnd";
         if (byte === QUOTE) at = this.#scanString(at + 1, stop);
-        else at = byte === MINUS || isDigit(byte) ? endOfNumber(body, at) : endOfLiteral(body, at);
+        else at = byte === MINUS || isDigit(byte) ? this.#endOfNumber(at) : this.#endOfLiteral(at);
       }
     }
     this.at = at;
-    if (at < body.length) return false;
-    if (this.#isInString || this.#depth > 0 || this.#expected !== "commaOrEnd") throw unexpected(body, at);
+    if (at < this.#end) return false;
+    if (this.#isInString || this.#depth > 0 || this.#expected !== "commaOrEnd") throw this.#invalid(at);
     return true;
   }
 
@@ -157,42 +172,45 @@ export class JsonScanner {
         this.#isInString = false;
         return at + 1;
       }
-      if (byte !== BACKSLASH) throw unexpected(body, at);
+      if (byte !== BACKSLASH) throw this.#invalid(at);
       at += 1;
       const escaped = body[at] ?? 0;
       if (escaped === SMALL_U) {
-        for (const end = at + 4; at < end; ) if (!isHexDigit(body[++at])) throw unexpected(body, at);
+        for (const end = at + 4; at < end; ) if (!isHexDigit(body[++at])) throw this.#invalid(at);
       } else if (!ESCAPED.has(escaped)) {
-        throw unexpected(body, at);
+        throw this.#invalid(at);
       }
     }
     this.#isInString = true;
     return at;
   }
-}
 
-function endOfNumber(body: Uint8Array, start: number): number {
-  let at = body[start] === MINUS ? start + 1 : start;
-  at = body[at] === ZERO ? at + 1 : endOfDigits(body, at);
-  if (body[at] === POINT) at = endOfDigits(body, at + 1);
-  if (((body[at] ?? 0) | SPACE) !== SMALL_E) return at;
-  const sign = body[at + 1];
-  return endOfDigits(body, sign === PLUS || sign === MINUS ? at + 2 : at + 1);
-}
+  #endOfNumber(start: number): number {
+    const { body } = this;
+    let at = body[start] === MINUS ? start + 1 : start;
+    at = body[at] === ZERO ? at + 1 : this.#endOfDigits(at);
+    if (body[at] === POINT) at = this.#endOfDigits(at + 1);
+    if (((body[at] ?? 0) | SPACE) !== SMALL_E) return at;
+    const sign = body[at + 1];
+    return this.#endOfDigits(sign === PLUS || sign === MINUS ? at + 2 : at + 1);
+  }
 
-/** Returns the position after a run of digits. Throws if there is no digit at `start`. */
-function endOfDigits(body: Uint8Array, start: number): number {
-  let at = start;
-  while (isDigit(body[at])) at += 1;
-  if (at === start) throw unexpected(body, at);
-  return at;
-}
+  /** Returns the position after a run of digits. Throws if there is no digit at `start`. */
+  #endOfDigits(start: number): number {
+    const { body } = this;
+    let at = start;
+    while (isDigit(body[at])) at += 1;
+    if (at === start) throw this.#invalid(at);
+    return at;
+  }
 
-function endOfLiteral(body: Uint8Array, start: number): number {
-  const literal = LITERALS.get(body[start] ?? 0);
-  if (literal === undefined) throw unexpected(body, start);
-  for (let i = 1; i < literal.length; i++) if (body[start + i] !== literal[i]) throw unexpected(body, start);
-  return start + literal.length;
+  #endOfLiteral(start: number): number {
+    const { body } = this;
+    const literal = LITERALS.get(body[start] ?? 0);
+    if (literal === undefined) throw this.#invalid(start);
+    for (let i = 1; i < literal.length; i++) if (body[start + i] !== literal[i]) throw this.#invalid(start);
+    return start + literal.length;
+  }
 }
 
 function isDigit(byte = 0): boolean {
@@ -204,9 +222,10 @@ function isHexDigit(byte = 0): boolean {
   return isDigit(byte) || (letter >= 0x61 && letter <= 0x66);
 }
 
-function unexpected(body: Uint8Array, at: number): PicoError {
-  if (at >= body.length) return invalidBody("body is not JSON: it ends too early");
-  const byte = body[at] ?? 0;
+/** Says what is wrong at a position of a text. */
+export function describeUnexpected(text: Uint8Array, at: number): string {
+  const byte = text[at];
+  if (byte === undefined) return "it ends too early";
   const shown = byte > SPACE && byte < 0x7f ? JSON.stringify(String.fromCharCode(byte)) : `0x${byte.toString(16).padStart(2, "0")}`;
-  return invalidBody(`body is not JSON: unexpected ${shown} at byte ${at}`);
+  return `unexpected ${shown} at byte ${at}`;
 }

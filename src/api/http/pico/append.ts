@@ -47,7 +47,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
       : submit(context, exchange, next, records);
   };
   const appended = asksToCreate(exchange, PICO_HEADERS)
-    ? appendOrCreate(context.service, exchange, readImpliedCreate(headers, name), () => appendInOrder(context, exchange, request, attempt))
+    ? appendOrCreate(context.service, exchange, readImpliedCreate(exchange, name), () => appendInOrder(context, exchange, request, attempt))
     : appendInOrder(context, exchange, request, attempt);
   // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
   return appended.then((result) => {

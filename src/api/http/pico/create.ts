@@ -1,10 +1,11 @@
 /** `PUT /{name}`: creates a stream, or confirms that it exists with the same settings. */
 
-import { mimeOf } from "../../../lib/encoding/mime.ts";
+import { PackedRecords } from "../../../engine/records/packed-records.ts";
+import { isJsonLinesMime } from "../../../lib/encoding/mime.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { CreateRequest } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
-import { DEFAULT_CONTENT_TYPE, PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../../wire/header-names.ts";
 import { parsePicoTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath } from "../../../wire/stream-name.ts";
@@ -15,16 +16,17 @@ import { type Exchange, type HeaderRecord, requestedName } from "../server/excha
 import { readU64 } from "../server/header-values.ts";
 import { createConditionally } from "../server/preconditions.ts";
 import type { PicoContext } from "./context.ts";
+import { readPlainRequest } from "./plain/framing.ts";
 import { picoResponse, stateHeaders } from "./responses.ts";
 import { picoCreateHeaders } from "./schemas.ts";
-import { decodePicoBody } from "./sent-records.ts";
+import { decodePicoBody, isBatch } from "./sent-records.ts";
 
 export async function createInPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
   const request = readCreateRequest(exchange.headers, name);
   // Not awaited on their own, so the decoded records can be collected while the create waits.
   const { isNew, info } = await Promise.resolve(decodePicoBody(context, exchange, name, body)).then((records) => {
-    rejectTickets(records);
+    if (!(records instanceof PackedRecords)) rejectTickets(records);
     return createConditionally(context.service, exchange.headers, { ...request, records });
   });
   const head = stateHeaders(info);
@@ -36,11 +38,18 @@ export function picoLocation(exchange: Exchange, name: string): string {
   return (exchange.forwarded ?? exchange).basePath + encodeStreamPath(requestedName(exchange, name));
 }
 
-/** The stream that an append creates if there is none. The type of a batch says nothing about its records. */
-export function readImpliedCreate(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
-  const mime = mimeOf(headers["content-type"] ?? "");
-  const isBatch = mime === PICO_JSON_BATCH_TYPE || mime === PICO_BINARY_BATCH_TYPE;
-  return readCreateRequest(isBatch ? { ...headers, "content-type": headers[PICO_HEADERS.contentType] } : headers, name);
+/** The stream that an append creates if there is none. */
+export function readImpliedCreate(exchange: Exchange, name: string): Omit<CreateRequest, "records"> {
+  return readCreateRequest({ ...exchange.headers, "content-type": impliedContentType(exchange) }, name);
+}
+
+/** The type of a batch is not that of its records. Those of Pico's own formats may be anything, and those of a split body are JSON. */
+function impliedContentType(exchange: Exchange): string | undefined {
+  const { headers } = exchange;
+  if (isBatch(headers)) return headers[PICO_HEADERS.contentType];
+  const request = readPlainRequest(exchange);
+  const isSplit = request.split ?? isJsonLinesMime(request.mime);
+  return isSplit ? headers[PICO_HEADERS.contentType] || "application/json" : headers["content-type"];
 }
 
 function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {

@@ -19,20 +19,22 @@ import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { headerBytes } from "../server/header-values.ts";
 import type { PicoContext } from "./context.ts";
 import { messageHeadersOf } from "./message-headers.ts";
+import { rejectPlainParameters } from "./plain/framing.ts";
+import { decodePlainBody, type PlainBodyDeps } from "./plain/plain-body.ts";
 import { addressToNamedQueue } from "./queue-source.ts";
 
-type DecodeContext = Pick<PicoContext, "work" | "queues" | "eventTimes">;
+type DecodeContext = Pick<PicoContext, "queues" | "eventTimes"> & PlainBodyDeps;
 export type SentRecords = readonly SentRecord[] | PackedRecords;
 
 /** A parser for each batch format. */
-interface BatchParsers<Records> {
-  readonly json: (body: Uint8Array) => Steps<Records>;
-  readonly binary: (body: Uint8Array) => Steps<Records>;
+interface BatchParsers {
+  readonly json: (body: Uint8Array) => Steps<SentRecords>;
+  readonly binary: (body: Uint8Array) => Steps<SentRecords>;
 }
 
-const DECODERS: BatchParsers<readonly SentRecord[]> = { json: picoJsonBatchSteps, binary: picoBinaryBatchSteps };
+const DECODERS: BatchParsers = { json: picoJsonBatchSteps, binary: picoBinaryBatchSteps };
 /** Cheaper, but only for an append to one stream: packed records cannot be routed by key. */
-const PACKERS: BatchParsers<SentRecords> = {
+const PACKERS: BatchParsers = {
   *json(body) {
     return (yield* packPicoJsonBatch(body)) ?? stampSubject(yield* picoJsonBatchSteps(body), null);
   },
@@ -41,16 +43,16 @@ const PACKERS: BatchParsers<SentRecords> = {
   },
 };
 
-/** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
-export function decodePicoBody(
-  context: DecodeContext,
-  exchange: Exchange,
-  name: string,
-  body: Uint8Array,
-): MaybePromise<readonly SentRecord[]> {
-  const stamp = (records: readonly SentRecord[]) =>
-    addressToNamedQueue(exchange, name, stampSubject(context.eventTimes.admit(name, records), exchange.grant?.subject ?? null));
-  const records = decodeWith(DECODERS, context, exchange.headers, body);
+/**
+ * Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. The records are
+ * packed only if none has a key, so they can go to a topic.
+ */
+export function decodePicoBody(context: DecodeContext, exchange: Exchange, name: string, body: Uint8Array): MaybePromise<SentRecords> {
+  const stamp = (records: SentRecords) =>
+    records instanceof PackedRecords
+      ? records
+      : addressToNamedQueue(exchange, name, stampSubject(context.eventTimes.admit(name, records), exchange.grant?.subject ?? null));
+  const records = decodeWith(DECODERS, context, exchange, name, body);
   return records instanceof Promise ? records.then(stamp) : stamp(records);
 }
 
@@ -59,29 +61,35 @@ export function packPicoBody(context: DecodeContext, exchange: Exchange, name: s
   // Packed records have no headers.
   const hasSubject = (exchange.grant?.subject ?? null) !== null;
   if (hasSubject) return decodePicoBody(context, exchange, name, body);
-  const records = decodeWith(PACKERS, context, exchange.headers, body);
+  const records = decodeWith(PACKERS, context, exchange, name, body);
   const admit = (ready: SentRecords) =>
     ready instanceof PackedRecords ? ready : addressToNamedQueue(exchange, name, context.eventTimes.admit(name, ready));
   return records instanceof Promise ? records.then(admit) : admit(records);
 }
 
-function decodeWith<Records>(
-  parsers: BatchParsers<Records>,
+function decodeWith(
+  parsers: BatchParsers,
   context: DecodeContext,
-  headers: HeaderRecord,
+  exchange: Exchange,
+  name: string,
   body: Uint8Array,
-): Promise<Records> | Records | readonly SentRecord[] {
+): MaybePromise<SentRecords> {
+  const { headers } = exchange;
   const recordHeaders = messageHeadersOf(context, headers);
   const ticket = headers[PICO_HEADERS.payload];
   if (ticket !== undefined && ticket !== "") {
     if (body.length > 0) throw invalidBody("body must be empty with Pico-Payload");
+    rejectPlainParameters(exchange, "a payload");
     return [{ ...singleRecord(headers, recordHeaders, null), ticket }];
   }
   if (body.length === 0) return [];
   const mime = mimeOf(headers["content-type"] ?? "");
-  if (mime !== PICO_JSON_BATCH_TYPE && mime !== PICO_BINARY_BATCH_TYPE) return [singleRecord(headers, recordHeaders, body)];
+  if (mime !== PICO_JSON_BATCH_TYPE && mime !== PICO_BINARY_BATCH_TYPE) {
+    return decodePlainBody(context, exchange, name, singleRecord(headers, recordHeaders, body));
+  }
   if (headers[PICO_HEADERS.key] !== undefined) throw notForBatch(PICO_HEADERS.key, "key");
   if (headers[PICO_HEADERS.eventTime]) throw notForBatch(PICO_HEADERS.eventTime, "event time");
+  rejectPlainParameters(exchange, "a batch in Pico's own formats");
   return parseBody(context.work, body, mime === PICO_JSON_BATCH_TYPE ? parsers.json : parsers.binary);
 }
 
@@ -90,7 +98,11 @@ export function isBatch(headers: HeaderRecord): boolean {
   return mime === PICO_JSON_BATCH_TYPE || mime === PICO_BINARY_BATCH_TYPE;
 }
 
-function singleRecord(headers: HeaderRecord, recordHeaders: readonly RecordHeader[], body: Uint8Array | null): SentRecord {
+function singleRecord<Body extends Uint8Array | null>(
+  headers: HeaderRecord,
+  recordHeaders: readonly RecordHeader[],
+  body: Body,
+): SentRecord & { readonly body: Body } {
   const record = { key: keyOf(headers), headers: recordHeaders, body };
   const text = headers[PICO_HEADERS.eventTime];
   if (text === undefined || text === "") return record;

@@ -7,6 +7,7 @@ import type { ListenerKind } from "../../../services/ownership/router.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { titleCase } from "../../../wire/schema-check.ts";
+import { EVENT_TIME_FIELD_PARAMETER, KEY_FIELD_PARAMETER } from "../../../wire/split-parameters.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
 
 interface Field {
@@ -46,6 +47,13 @@ const FIELD_BY_NAME: ReadonlyMap<string, Field> = new Map(FIELDS.flatMap((field)
 const FIELD_BY_ANY_NAME: ReadonlyMap<string, Field> = new Map(
   FIELDS.flatMap((field) => [...field.names, ...(field.aliases ?? [])].map((name) => [name, field] as const)),
 );
+/** The parameters that name the fields of a JSON body, by what people call them, in lower case and without separators. */
+const FIELD_PARAMETERS: ReadonlyMap<string, string> = new Map([
+  ["keyfield", KEY_FIELD_PARAMETER],
+  ["eventtimefield", EVENT_TIME_FIELD_PARAMETER],
+  ["timefield", EVENT_TIME_FIELD_PARAMETER],
+  ["timestampfield", EVENT_TIME_FIELD_PARAMETER],
+]);
 /** `Pico-Timestamp` belongs to responses. */
 const KNOWN_HEADERS: ReadonlySet<string> = new Set(Object.values(PICO_HEADERS).filter((name) => name !== PICO_HEADERS.timestamp));
 /** A header that is addressed to this server, or has an unmistakable name. Its group is the name without the prefix. */
@@ -64,9 +72,18 @@ export function rejectDroppedFields(exchange: Exchange, listener: ListenerKind):
   if (exchange.rawQuery === "") return;
   for (const name of queryOf(exchange).names()) {
     const letters = lettersOf(name);
+    rejectDroppedParameter(name, FIELD_PARAMETERS.get(letters), listener);
     const field = letters.startsWith("pico") ? FIELD_BY_ANY_NAME.get(letters.slice("pico".length)) : FIELD_BY_NAME.get(letters);
     if (field !== undefined && isDropped(field)) throw dropped(`parameter ${quoteInput(name)}`, name, field, listener);
   }
+}
+
+/** `meant` is the parameter that `name` stands for, if any. Only the Pico listener has those. */
+function rejectDroppedParameter(name: string, meant: string | undefined, listener: ListenerKind): void {
+  if (meant === undefined || (name === meant && listener === "pico")) return;
+  const remedy = listener === "pico" ? `call it ${meant}` : `send ${meant} to the Pico listener (--listen)`;
+  const message = `parameter ${quoteInput(name)} would be ignored, so nothing was stored; ${remedy}, or leave it out`;
+  throw new PicoError("bad_request", message, { what: name });
 }
 
 /** Returns the field that a header was meant to set, or undefined if its name is right or has nothing to do with this server. */

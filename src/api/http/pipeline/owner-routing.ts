@@ -8,7 +8,7 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { olderNodeError, supports } from "../../../metadata/commands/features.ts";
+import { type Feature, olderNodeError, supports } from "../../../metadata/commands/features.ts";
 import { requireClient } from "../../../services/ownership/client-gone.ts";
 import { errorOfRoute, OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { Hold, RequestHolds } from "../../../services/ownership/request-holds.ts";
@@ -31,6 +31,8 @@ export interface OwnerRoutingDeps {
   readonly redirectSigner?: RequestAuthenticator | undefined;
   /** Builds the response that redirects a client to `location`. */
   readonly redirect: (exchange: Exchange, location: string) => Response;
+  /** Returns the feature without which an owner would misread the request, or null. @default none is needed */
+  readonly featureOf?: (exchange: Exchange) => Feature | null;
 }
 
 interface RoutedRequest {
@@ -125,7 +127,7 @@ export class OwnerRouting {
             details: { ownedElsewhere: request.name },
           });
         }
-        this.#rejectNewerSettings(exchange, route);
+        this.#rejectNewerFeatures(exchange, route);
         return this.#sendTo(route, request);
     }
   }
@@ -157,12 +159,18 @@ export class OwnerRouting {
     return this.#follow(route, { ...request, hold });
   }
 
-  /** An older owner would ignore the header of a setting that it does not know. */
-  #rejectNewerSettings({ method, headers }: Exchange, { node, olderVersion }: RouteElsewhere): void {
-    if (olderVersion === undefined || method !== "PUT") return;
+  /** An older owner would ignore a parameter, or the header of a setting, that it does not know. */
+  #rejectNewerFeatures(exchange: Exchange, { node, olderVersion }: RouteElsewhere): void {
+    if (olderVersion === undefined) return;
+    for (const feature of [this.#featureOfHeaders(exchange), this.deps.featureOf?.(exchange) ?? null]) {
+      if (feature !== null && !supports({ commandVersion: olderVersion }, feature)) throw olderNodeError(feature, node.nodeId);
+    }
+  }
+
+  #featureOfHeaders({ method, headers }: Exchange): Feature | null {
+    if (method !== "PUT") return null;
     const names = this.deps.listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
-    const feature = featureOfSettings(HEADER_SETTINGS.filter((setting) => headers[settingHeader(names, setting)]));
-    if (feature !== null && !supports({ commandVersion: olderVersion }, feature)) throw olderNodeError(feature, node.nodeId);
+    return featureOfSettings(HEADER_SETTINGS.filter((setting) => headers[settingHeader(names, setting)]));
   }
 }
 

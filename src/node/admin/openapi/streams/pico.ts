@@ -21,6 +21,7 @@ import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } f
 import { PicoRecord } from "../../../../wire/schemas/records.ts";
 import { GUESSED_PARAMETER, INDEXES_PARAMETER } from "../../../../wire/topic-headers.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
+import { EVENT_TIME_FIELD_PARAMETER, KEY_FIELD_PARAMETER, SPLIT_PARAMETER } from "../../../../wire/split-parameters.ts";
 import { PicoBatch, PicoList } from "./pico-bodies.ts";
 import {
   badRequest,
@@ -63,7 +64,8 @@ const TOPIC = topicFields("Pico");
 const RECORDS_BODY: BodySpec = {
   description:
     `A batch of records if the content type is that of a JSON batch, or \`${PICO_BINARY_BATCH_TYPE}\`. ` +
-    "With any other type, such as `text/plain`, it is one record, stored byte for byte. The stream's own type does not matter.",
+    "With `application/x-ndjson` or `application/jsonl`, an append stores each line as a record if the stream is one of JSON, or has no type. " +
+    "With any other type, such as `text/plain`, it is one record, stored byte for byte, unless `split` is true.",
   // Generators of clients warn about other types.
   contents: {
     "application/octet-stream": { schema: Bytes },
@@ -213,6 +215,29 @@ const INDEXES: ParameterSpec = {
   schema: t.Boolean(),
 };
 
+const SPLIT_PARAMETERS: readonly ParameterSpec[] = [
+  {
+    name: SPLIT_PARAMETER,
+    in: "query",
+    description:
+      "True stores each element of a JSON array, or each line, as a record. False stores the body as one record. " +
+      "A stream with typed columns and no queue needs it for an array.",
+    schema: t.Boolean(),
+  },
+  {
+    name: KEY_FIELD_PARAMETER,
+    in: "query",
+    description: "The field of each JSON value that holds its record's key, such as `user.id`.",
+    schema: t.String({ minLength: 1 }),
+  },
+  {
+    name: EVENT_TIME_FIELD_PARAMETER,
+    in: "query",
+    description: "The field of each JSON value that holds its record's event time.",
+    schema: t.String({ minLength: 1 }),
+  },
+];
+
 function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
@@ -236,6 +261,7 @@ function appendSpec(): StreamOperation["spec"] {
       GUESSED,
       RETRY_AGE,
       INDEXES,
+      ...SPLIT_PARAMETERS,
     ],
     body: RECORDS_BODY,
     responses: {

@@ -1,0 +1,194 @@
+/** Appends of JSON lines and arrays to one node. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { gzipSync, zstdCompressSync } from "node:zlib";
+import { MIB } from "../../../../../src/lib/units.ts";
+import { PICO_JSON_BATCH_TYPE } from "../../../../../src/wire/header-names.ts";
+import { MemoryNode } from "../../../../support/memory-node.ts";
+import { bodiesOf, create, createWithColumns, type HeaderValues, JSON_TYPE, LINES_TYPE, post, recordsOf, refusalOf } from "./requests.ts";
+
+setDefaultTimeout(120_000);
+
+const EVENTS = [
+  '{"page":"/a", "user":{"id":9007199254740993},"at":"2024-03-01T12:00:00Z"}',
+  '{"page":"/b","user":{"id":"zo\\u00eb"},"at":1709294400001,"price":1.10}',
+] as const;
+const LINES = `${EVENTS.join("\n")}\n`;
+const ARRAY = `[${EVENTS.join(",")}]`;
+const NOON_MS = Date.parse("2024-03-01T12:00:00Z");
+
+let node: MemoryNode;
+let streamCount = 0;
+
+beforeAll(async () => {
+  node = await MemoryNode.start({ requestBytesMax: MIB });
+});
+
+afterAll(() => node[Symbol.asyncDispose]());
+
+function newUrl(): string {
+  streamCount += 1;
+  return `${node.pico}/events${streamCount}`;
+}
+
+async function newStream(headers: HeaderValues = JSON_TYPE, creator = create): Promise<string> {
+  const url = newUrl();
+  await creator(url, headers);
+  return url;
+}
+
+async function addQueue(url: string): Promise<string> {
+  const queueUrl = `${node.pico}/_sys/queues/queue${streamCount}`;
+  const body = JSON.stringify({ source: new URL(url).pathname });
+  expect((await fetch(queueUrl, { method: "PUT", headers: JSON_TYPE, body })).status).toBe(201);
+  return queueUrl;
+}
+
+describe.each([
+  ["a stream", {}],
+  ["a partitioned topic", { "pico-partitions": "4" }],
+  ["an elastic topic", { "pico-segments": "2" }],
+])("%s", (_, shape) => {
+  test.each([
+    ["lines", "", LINES, LINES_TYPE],
+    ["lines with gzip", "", gzipSync(LINES), { "content-type": "Application/JSONL; charset=utf-8", "content-encoding": "gzip" }],
+    ["lines with zstd", "", zstdCompressSync(LINES), { ...LINES_TYPE, "content-encoding": "zstd" }],
+    ["an array with the parameter", "?split=true", ARRAY, JSON_TYPE],
+    ["lines of another type with the parameter", "?split=true", LINES, { "content-type": "application/x-www-form-urlencoded" }],
+  ])("stores each event of %s as it was sent", async (_, query, body, headers) => {
+    const url = await newStream({ ...JSON_TYPE, ...shape });
+    expect((await post(url + query, body, headers)).status).toBe(200);
+    expect(await bodiesOf(url)).toEqual([...EVENTS]);
+  });
+
+  test.each([
+    ["lines", "", LINES, LINES_TYPE],
+    ["an array", "&split=true", ARRAY, JSON_TYPE],
+  ])("takes keys and event times from the fields of %s", async (_, query, body, headers) => {
+    const url = await newStream({ ...JSON_TYPE, ...shape });
+    expect((await post(`${url}?keyField=user.id&eventTimeField=at${query}`, body, headers)).status).toBe(200);
+    expect((await recordsOf(url)).sort((left, right) => left.body.localeCompare(right.body))).toEqual([
+      { body: EVENTS[0], key: "9007199254740993", eventTimeMs: NOON_MS },
+      { body: EVENTS[1], key: "zoë", eventTimeMs: NOON_MS + 1 },
+    ]);
+  });
+
+  test.each(["", "?keyField=page"])("stores a producer's retry once, with the query %p", async (query) => {
+    const url = await newStream({ ...JSON_TYPE, ...shape });
+    const headers = { ...LINES_TYPE, "pico-producer-id": "p", "pico-producer-epoch": "0", "pico-producer-seq": "0" };
+    for (let attempt = 0; attempt < 2; attempt++) expect((await post(url + query, LINES, headers)).status).toBe(200);
+    expect((await bodiesOf(url)).sort()).toEqual([...EVENTS]);
+  });
+
+  test("stores nothing of a body that is refused, and names the cause", async () => {
+    const url = await newStream({ ...JSON_TYPE, ...shape });
+    expect(await refusalOf(post(url, `${LINES}\n{"page"}`))).toStartWith('400 line 4 is not JSON: unexpected "}"');
+    expect(await refusalOf(post(`${url}?keyField=page`, `${LINES}{"id":1}`))).toBe('400 line 3 has no field "page" (its fields: "id")');
+    expect(await refusalOf(post(`${url}?eventTimeField=at`, `${LINES}{"at":"soon"}`))).toStartWith('400 line 3 has "soon" in field "at"');
+    expect(await refusalOf(post(url, "1\n".repeat(10_001)))).toStartWith("413 body has more than 10000 lines");
+    expect(await refusalOf(post(url, "\n\r\n"))).toStartWith("400 body holds no record");
+    const compressed = gzipSync(LINES.repeat(10_000));
+    expect(await refusalOf(post(url, compressed, { ...LINES_TYPE, "content-encoding": "gzip" }))).toMatch(/^413 .*decoded size/);
+    expect(await bodiesOf(url)).toEqual([]);
+  });
+});
+
+test.each([
+  ["no type", {}, "", [...EVENTS]],
+  ["a type that ends in +json", { "content-type": "application/cloudevents+json" }, "", [...EVENTS]],
+  ["the type of lines", LINES_TYPE, "", [LINES]],
+  ["the type of lines, with the parameter", LINES_TYPE, "?split=true", [...EVENTS]],
+  ["the type of text", { "content-type": "text/plain" }, "", [LINES]],
+  ["the type of JSON, with the parameter false", JSON_TYPE, "?split=false", [LINES]],
+  ["a schema format", { "pico-value-format": "registry" }, "", [...EVENTS]],
+])("lines in a stream with %s", async (_, headers, query, bodies) => {
+  const url = await newStream(headers);
+  expect((await post(url + query, LINES)).status).toBe(200);
+  expect(await bodiesOf(url)).toEqual(bodies);
+});
+
+test("lines create a stream of JSON with Pico-Create, and get 404 without", async () => {
+  const url = newUrl();
+  expect((await post(url, LINES)).status).toBe(404);
+  expect((await post(url, LINES, { ...LINES_TYPE, "pico-create": "true" })).status).toBe(200);
+  expect((await fetch(url, { method: "HEAD" })).headers.get("content-type")).toBe("application/json");
+  expect(await bodiesOf(url)).toEqual([...EVENTS]);
+});
+
+test("the body of a create is split only with the parameter", async () => {
+  const whole = newUrl();
+  const split = newUrl();
+  await fetch(whole, { method: "PUT", headers: LINES_TYPE, body: LINES });
+  await fetch(`${split}?split=true`, { method: "PUT", headers: JSON_TYPE, body: ARRAY });
+  expect([await bodiesOf(whole), await bodiesOf(split)]).toEqual([[LINES], [...EVENTS]]);
+});
+
+test("lines can go to one partition", async () => {
+  const url = await newStream({ ...JSON_TYPE, "pico-partitions": "2" });
+  const { headers } = await post(`${url}?partition=1`, LINES);
+  expect([headers.get("pico-partition"), headers.get("pico-next-seq")]).toEqual(["1", "2"]);
+});
+
+describe("an array", () => {
+  test("is one record of a stream without typed columns", async () => {
+    const url = await newStream();
+    await post(url, ARRAY, JSON_TYPE);
+    expect(await bodiesOf(url)).toEqual([ARRAY]);
+  });
+
+  test.each([
+    ["stream", {}],
+    ["topic", { "pico-partitions": "2" }],
+  ])("is refused by a %s with typed columns unless the parameter decides", async (_, shape) => {
+    const url = await newStream({ ...JSON_TYPE, ...shape }, createWithColumns);
+    expect(await refusalOf(post(url, ARRAY, JSON_TYPE))).toMatch(/^400 body is a JSON array.*split=true.*split=false/);
+    expect(await refusalOf(post(url, ARRAY, LINES_TYPE))).toStartWith("400 line 1 is a JSON array");
+    expect(await refusalOf(post(url, LINES, { "content-type": "text/plain" }))).toStartWith("400 body has several JSON values");
+    expect((await post(`${url}?split=false`, ARRAY, JSON_TYPE)).status).toBe(200);
+    expect((await post(url, EVENTS[0], JSON_TYPE)).status).toBe(200);
+    expect((await bodiesOf(url)).sort()).toEqual([ARRAY, EVENTS[0]]);
+  });
+
+  test("is one job of a queue, also with typed columns", async () => {
+    const url = await newStream(JSON_TYPE, createWithColumns);
+    await addQueue(url);
+    expect((await post(url, ARRAY, JSON_TYPE)).status).toBe(200);
+    expect(await bodiesOf(url)).toEqual([ARRAY]);
+  });
+});
+
+test("each line is a job of a queue, and has the request's delay", async () => {
+  const url = await newStream();
+  const queueUrl = await addQueue(url);
+  await post(url, LINES, { ...LINES_TYPE, "pico-delay-ms": "3600000" });
+  await post(url, "[1]\n[2]");
+  const received = await post(`${queueUrl}/receive`, '{"max":10}', JSON_TYPE);
+  expect(await received.json()).toMatchObject({ messages: [{ body: "[1]" }, { body: "[2]" }] });
+  expect(await bodiesOf(url)).toEqual([...EVENTS, "[1]", "[2]"]);
+});
+
+test("Pico-Key and Pico-Event-Time apply to every line", async () => {
+  const url = await newStream();
+  await post(url, LINES, { ...LINES_TYPE, "pico-key": "k", "pico-event-time": String(NOON_MS) });
+  expect(await recordsOf(url)).toEqual(EVENTS.map((body) => ({ body, key: "k", eventTimeMs: NOON_MS })));
+});
+
+test.each([
+  ["?split=yes", LINES, LINES_TYPE, "parameter split must be true or false"],
+  ["?keyField=", LINES, LINES_TYPE, "parameter keyField must be the name of a field"],
+  ["?key_field=page", LINES, LINES_TYPE, "call it keyField"],
+  ["?time-field=at", LINES, LINES_TYPE, "call it eventTimeField"],
+  ["?keyField=page", LINES, { ...LINES_TYPE, "pico-key": "k" }, "mutually exclusive"],
+  ["?keyField=page", ARRAY, JSON_TYPE, "body is an array, so it has no field"],
+  ["?keyField=page", '{"records":[{"body":"{}"}]}', { "content-type": PICO_JSON_BATCH_TYPE }, "keyField does not apply to a batch"],
+  ["", LINES, { ...LINES_TYPE, "pico-message-id": "one" }, "Pico-Message-Id names one record, but the body has 2"],
+])("an argument that cannot be followed is refused: %p, case %#", async (query, body, headers, message) => {
+  const url = await newStream();
+  expect(await refusalOf(post(url + query, body, headers))).toMatch(new RegExp(`^400 .*${message}`));
+  expect(await bodiesOf(url)).toEqual([]);
+});
+
+test("Durable Streams refuses a key field, because it has no keys", async () => {
+  const { pathname } = new URL(await newStream());
+  const response = await post(`${node.durableStreams}${pathname}?keyField=page`, ARRAY, JSON_TYPE);
+  expect([response.status, await response.text()]).toEqual([400, expect.stringContaining("send keyField to the Pico listener")]);
+});
