@@ -92,7 +92,8 @@ async function confirm({ values, self }: CommandCall, question: string): Promise
   if (!self.input.isTerminal || !self.isErrorsTerminal) {
     throw new PicoError("settings", "there is no terminal on which to confirm the drop; add --yes", { flag: "--yes" });
   }
-  if (!(await promptYesOrNo(self, toPlainLine(question)))) throw new PicoError("conflict", "the drop was not confirmed, so the table stays");
+  if (!(await promptYesOrNo(self, toPlainLine(question))))
+    throw new PicoError("conflict", "the drop was not confirmed, so the table stays");
 }
 
 function describeRemains({ location, files, otherFileCount }: DropResult): string | null {

@@ -15,6 +15,13 @@ export const TOPIC_GROUP: GroupDetails = {
       "work on topics too. A stream counts as a topic with one partition.",
   ],
   flags: [],
-  commands: [TOPIC_DESCRIBE_COMMAND, TOPIC_SPLIT_COMMAND, TOPIC_MERGE_COMMAND, TOPIC_SET_COMMAND, TOPIC_FLUSH_COMMAND, TOPIC_DROP_TABLE_COMMAND],
+  commands: [
+    TOPIC_DESCRIBE_COMMAND,
+    TOPIC_SPLIT_COMMAND,
+    TOPIC_MERGE_COMMAND,
+    TOPIC_SET_COMMAND,
+    TOPIC_FLUSH_COMMAND,
+    TOPIC_DROP_TABLE_COMMAND,
+  ],
   misplaced: new Map(Object.entries(STREAM_COMMANDS).map(([tried, command]) => [tried, `use pico ${command}, which also works on topics`])),
 };

@@ -108,7 +108,8 @@ export class TableDrops {
     deleting.catch(this.deps.onFatal);
     const result = (await settlesWithin(clock, deleting, DELETE_WAIT_MS)) ? await deleting : null;
     if (typeof result === "number") return { location, files: "deleted", otherFileCount: result };
-    if (result !== null) throw unavailable(`the table is dropped, but ${location} still has files: ${result.message}; the server keeps trying`);
+    if (result !== null)
+      throw unavailable(`the table is dropped, but ${location} still has files: ${result.message}; the server keeps trying`);
     return { location, files: isGcHeld(metadata) ? "held" : "deleting", otherFileCount: 0 };
   }
 

@@ -1,8 +1,8 @@
 /** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox, copies, erasures and notices from those that the model of plain streams follows. */
 
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
-import { PRIVATE_STREAM_PREFIX } from "../../../src/metadata/state/entries.ts";
 import { isDropNotice } from "../../../src/metadata/state/dropped-tables.ts";
+import { PRIVATE_STREAM_PREFIX } from "../../../src/metadata/state/entries.ts";
 import { isLossNotice } from "../../../src/metadata/state/losses.ts";
 import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/definitions/queue-service.ts";

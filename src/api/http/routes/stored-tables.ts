@@ -44,7 +44,8 @@ const list = route({
   path: "/_sys/tables/{name}",
   permission: onStream("delete"),
   summary: "List the tables that can be dropped",
-  description: "Lists the Iceberg tables of the stream or topic, and of deleted ones that had its name, oldest first. Any node can respond.",
+  description:
+    "Lists the Iceberg tables of the stream or topic, and of deleted ones that had its name, oldest first. Any node can respond.",
   responses: {
     200: {
       description: "The tables, of which there may be none",
@@ -65,7 +66,14 @@ const drop = route({
   description:
     "Removes the table from the catalog, turns its export off, and deletes its files. The stream keeps its records. It cannot be undone, " +
     "and is safe to repeat.",
-  query: { id: { description: "The table's `id` in the list.", schema: t.Integer({ minimum: 1, maximum: TABLE_ID_MAX }), example: 7, required: true } },
+  query: {
+    id: {
+      description: "The table's `id` in the list.",
+      schema: t.Integer({ minimum: 1, maximum: TABLE_ID_MAX }),
+      example: 7,
+      required: true,
+    },
+  },
   responses: {
     200: {
       description: "The table is dropped",
