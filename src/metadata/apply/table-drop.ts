@@ -6,9 +6,9 @@
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isProtected } from "../commands/stream-options.ts";
-import { NOTICE_SETTINGS } from "../log/notices.ts";
 import { dropNoticeName, isInDroppedTable } from "../state/dropped-tables.ts";
 import { preventsDelete } from "../state/erasure.ts";
+import { NOTICE_SETTINGS } from "../state/notice-settings.ts";
 import type { ApplyContext } from "./context.ts";
 import { applySetFiles } from "./files.ts";
 import { applyCreate } from "./stream.ts";

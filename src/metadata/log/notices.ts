@@ -1,8 +1,7 @@
 /** A *notice* is an empty hidden stream that states a fact by its name. Every node finds it in its view. */
 import { unavailable } from "../../lib/errors.ts";
+import { NOTICE_SETTINGS } from "../state/notice-settings.ts";
 import type { Metadata } from "./metadata.ts";
-
-export const NOTICE_SETTINGS = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null };
 
 /** Needs no WAL, so a node can call it before it serves. It is safe to repeat. `streamId` must be one that the proposer has reserved. */
 export async function postNotice(metadata: Pick<Metadata, "view" | "propose">, name: string, streamId: number): Promise<void> {

@@ -29,7 +29,7 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { DropResult, StoredTable } from "../../wire/tables.ts";
 import { isProtectedName, protectedError } from "../streams/protection.ts";
 import type { StreamIdAllocator } from "../streams/service/id-allocator.ts";
-import type { FileStore } from "./file-service.ts";
+import type { FileStore, TableDropService } from "./file-service.ts";
 import { deleteTableFiles, findTableIds } from "./iceberg/stored-tables.ts";
 import { TableDirectory } from "./iceberg/table-directory.ts";
 import { tableDirectory } from "./iceberg/table-paths.ts";
@@ -60,7 +60,7 @@ interface FoundTable extends Pick<StoredTable, "id" | "state"> {
   readonly inView: Table | undefined;
 }
 
-export class TableDrops {
+export class TableDrops implements TableDropService {
   /** It must run while the node is serving. */
   readonly loop: BackgroundLoop;
   /** Saves searching the names of the streams in every round. */
@@ -82,7 +82,6 @@ export class TableDrops {
     });
   }
 
-  /** Returns the tables of all streams and topics that have had the name, oldest first. */
   async list(name: string): Promise<StoredTable[]> {
     const tables: StoredTable[] = [];
     for (const { id, state, directory } of await this.#find(name)) {
@@ -91,7 +90,6 @@ export class TableDrops {
     return tables;
   }
 
-  /** It is safe to repeat, because no later table has the same id. */
   async drop(name: string, id: number): Promise<DropResult> {
     const { clock, metadata, store } = this.deps;
     store.assertWritable?.();

@@ -327,6 +327,16 @@ export const STREAM_ACTIONS: Actions = {
     prepare: createTable,
     ways: { HTTP: (caller, { name }) => requireListed(caller.http("GET", `${ICEBERG}/default/tables`), name) },
   },
+  "drop a table": {
+    prepare: createTable,
+    ways: {
+      HTTP: async (caller, { root, stream }) => {
+        const { tables } = await root.http("GET", `/_sys/tables${stream}`);
+        await caller.http("DELETE", `/_sys/tables${stream}?id=${tables[0].id}`);
+      },
+      pico: (caller, { stream }) => caller.pico(`topic drop-table ${stream} --yes`),
+    },
+  },
   "load a table": {
     prepare: createTable,
     ways: { HTTP: (caller, { name }) => caller.http("GET", `${ICEBERG}/default/tables/${name}`) },

@@ -388,7 +388,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [197],
     [198],
     [180, 181, 182, 183, 184, 199, 230, 231, 232, 233, 234, 235],
-    [203],
+    [185, 203],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -61,7 +61,7 @@ const drop = route({
   method: "DELETE",
   path: "/_sys/tables/{name}",
   permission: onStream("delete"),
-  audit: ({ params, query }) => ({ act: "drop_table", name: params.name, detail: `table ${query.id}` }),
+  audit: ({ params, query }) => ({ act: "drop_table", name: params.name, detail: `table ${query().id}` }),
   summary: "Drop a table",
   description:
     "Removes the table from the catalog, turns its export off, and deletes its files. The stream keeps its records. It cannot be undone, " +
@@ -70,7 +70,7 @@ const drop = route({
     id: {
       description: "The table's `id` in the list.",
       schema: t.Integer({ minimum: 1, maximum: TABLE_ID_MAX }),
-      example: 7,
+      example: "7",
       required: true,
     },
   },
@@ -88,7 +88,7 @@ const drop = route({
       "the table of /shop/clicks cannot be dropped during an erasure; wait for that with pico erase",
     ),
   },
-  handle: ({ context, params, query }) => context.files.drops.drop(params.name, query.id ?? 0),
+  handle: ({ context, params, query }) => context.files.drops.drop(params.name, query().id ?? 0),
 });
 
 export const STORED_TABLE_ROUTES: RouteFamily = { ...FAMILY, routes: [list, drop] };

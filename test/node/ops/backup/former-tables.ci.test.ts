@@ -98,6 +98,18 @@ test("an archive and a data directory have the table, which a restore makes read
   expect(await readRestoredTable(site, "--from", directory)).toEqual(original);
 });
 
+test("a dropped table leaves no directory and is no loss, and an earlier generation still has it", async () => {
+  await using site = await makeSiteWithFormerTable();
+  await site.backUp("--keep", "1");
+  await site.run(async (node) => {
+    expect(await pico("topic", "drop-table", "/Gone", "--yes", "--endpoint", node.url)).toMatch(/^0 .*dropped=true/s);
+  });
+  expect(fs.existsSync(join(site.data, "files", GONE))).toBe(false);
+  expect((await readRestoredTable(site)).rowCount).toBe(3);
+  expect(await site.backUp()).toMatch(/^0 (?!.*table)/s);
+  expect(filesIn(site.archive, "*/files/*")).toEqual([]);
+});
+
 test("a restore changes nothing in a --files that still has the table", async () => {
   await using site = await makeSiteWithFormerTable();
   const root = join(site.data, "files");
@@ -129,7 +141,9 @@ test("a damaged table is a loss, and a removed one expires once that is confirme
   await site.backUp("--keep", "1");
   const manifests = filesIn(site.data, `files/${GONE}/*/metadata/manifest-*`);
   for (const path of manifests) fs.renameSync(path, `${path}.away`);
-  expect(await site.backUp()).toMatch(/^1 .*deleted or expired stream is not in the backup, because .* is missing; to drop it, remove/s);
+  expect(await site.backUp()).toMatch(
+    /^1 .*deleted or expired stream is not in the backup, because .* is missing; to drop it, run pico topic drop-table/s,
+  );
   expect(await site.times()).toHaveLength(2);
   for (const path of manifests) fs.renameSync(`${path}.away`, path);
   expect(await site.backUp()).toStartWith("0 ");

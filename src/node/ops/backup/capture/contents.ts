@@ -95,7 +95,8 @@ async function addFormerTable(contents: Contents, { directory, listedVersion }: 
     if (!isPicoError(error)) throw error;
     // The error's own remedy needs the stream.
     const [problem] = messageOf(error).split("; ");
-    const message = `the table of a deleted or expired stream is not in the backup, because ${problem}; to drop it, remove ${directory.location}`;
+    const remedy = `to drop it, run pico topic drop-table with the stream's name and --id ${directory.key.split("-").at(-1)}`;
+    const message = `the table of a deleted or expired stream is not in the backup, because ${problem}; ${remedy}`;
     contents.unreadableTables.push({ key: directory.key, version, isAbsent: false, message });
   }
 }
