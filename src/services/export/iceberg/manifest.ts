@@ -1,4 +1,5 @@
 /** A manifest, which lists data files with their statistics (https://iceberg.apache.org/spec/#manifests). */
+import { equalBytes } from "../../../lib/bytes.ts";
 import type { ColumnStatistics, FileStatistics } from "../formats/parquet-input.ts";
 import { type AvroReader, AvroWriter, decodeContainer, encodeContainer, field, optionalField, record } from "./avro.ts";
 import { DAY_FIELD, type TableSchema } from "./table-schema.ts";
@@ -85,6 +86,17 @@ export function encodeMetrics({ recordCount, columns, columnBytes }: FileStatist
   writeMap(({ bounds }) => bounds?.lower);
   writeMap(({ bounds }) => bounds?.upper);
   return { columnSizes: sizes.copy(), countsAndBounds: writer.copy() };
+}
+
+const NO_METRICS = encodeMetrics({ recordCount: 0, columns: [], columnBytes: new Map() });
+
+/** For the entry of a deleted file. No reader needs its bounds, which may be the values of erased rows. */
+export function withoutMetrics(file: DataFile): DataFile {
+  return { ...file, metrics: NO_METRICS };
+}
+
+export function hasMetrics({ metrics }: DataFile): boolean {
+  return !equalBytes(metrics.countsAndBounds, NO_METRICS.countsAndBounds);
 }
 
 export function encodeManifest(entries: readonly ManifestEntry[], schema: TableSchema): Uint8Array {

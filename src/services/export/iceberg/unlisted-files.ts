@@ -7,7 +7,9 @@
  */
 import { OBJECT_DELETE_KEYS_MAX } from "../../../domain/limits.ts";
 import { deleteAll, type ObjectStore } from "../../../io/storage/object-store.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import { hasErasureMark } from "../../../metadata/state/erasure-mark.ts";
+import type { ManifestFile } from "./manifest-list.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import type { TableVersion } from "./table-metadata.ts";
 import { isDataOrAvroFile, keyOfUrl } from "./table-paths.ts";
@@ -33,12 +35,25 @@ export async function deleteUnlistedFiles(
   return true;
 }
 
-/** The oldest snapshot has every unmarked file that a later one has. */
-async function findListedKeys(directory: TableDirectory, { snapshots: [oldest] }: TableVersion): Promise<Set<string>> {
-  const keys = new Set(oldest && [keyOfUrl(directory.key, oldest["manifest-list"])]);
-  for (const manifest of await directory.readManifests(oldest)) {
-    keys.add(keyOfUrl(directory.key, manifest.url));
-    for (const { file } of await directory.readEntries(manifest)) keys.add(keyOfUrl(directory.key, file.url));
+/** An unmarked file of a later version is among these. */
+async function findListedKeys(directory: TableDirectory, { snapshots }: TableVersion): Promise<Set<string>> {
+  const keys = new Set<string>();
+  const addManifest = async (manifest: ManifestFile): Promise<void> => {
+    const key = keyOfUrl(directory.key, manifest.url);
+    if (keys.has(key)) return;
+    keys.add(key);
+    for (const { status, file } of await directory.readEntries(manifest)) {
+      if (status !== "deleted") keys.add(keyOfUrl(directory.key, file.url));
+    }
+  };
+  for (const snapshot of snapshots.toReversed()) {
+    // An earlier snapshot may expire at any time. But without the files of the current one, the table's rows would be deleted.
+    const allowExpiry = (error: unknown): [] => {
+      if (snapshot === snapshots.at(-1) || !isPicoError(error, "conflict")) throw error;
+      return [];
+    };
+    keys.add(keyOfUrl(directory.key, snapshot["manifest-list"]));
+    for (const manifest of await directory.readManifests(snapshot).catch(allowExpiry)) await addManifest(manifest).catch(allowExpiry);
   }
   return keys;
 }
