@@ -125,7 +125,7 @@ async function firstExport(table: TableSite): Promise<void> {
 async function erasure(table: TableSite): Promise<void> {
   await table.fill("--columns", COLUMNS);
   await table.start("limited");
-  await table.pico("erase", "/docs", "--key", "small", "--until", "unreadable", "--yes");
+  await table.pico("erase", "/docs", "--key", "small", "--until", "started", "--yes");
   await table.expectRows(recordCount, "replace");
 }
 

@@ -41,12 +41,14 @@ async function commandOf(reader: Reader): Promise<string[]> {
     const classPath = join(await jarsOf("iceberg", ARTIFACTS), "*");
     return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classPath, join(import.meta.dir, "ReadTable.java")];
   }
-  const script = [join(import.meta.dir, "read_table.py"), reader];
-  if (reader === "pyiceberg") return [await installPyIceberg(), ...script];
+  return [...(await pythonOf(reader)), join(import.meta.dir, "read_table.py"), reader];
+}
+
+/** Returns the command for a Python that has the reader. */
+export async function pythonOf(reader: Exclude<Reader, "java">): Promise<string[]> {
+  if (reader === "pyiceberg") return [await installPyIceberg()];
   const python = await installReader(reader);
-  return reader === "spark"
-    ? ["env", `ICEBERG_JARS=${await jarsOf("iceberg-spark", SPARK_ARTIFACTS)}`, python, ...script]
-    : [python, ...script];
+  return reader === "spark" ? ["env", `ICEBERG_JARS=${await jarsOf("iceberg-spark", SPARK_ARTIFACTS)}`, python] : [python];
 }
 
 /** Returns for each filter the number of rows, the number of distinct values in their column `n`, and the sum of that column. */

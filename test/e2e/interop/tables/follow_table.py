@@ -1,0 +1,103 @@
+"""
+Follows the snapshots of tables with PyIceberg or Spark, for `followers.ts`. Each line of the input asks one follower for its new rows, and
+is answered by a line with them or with its error.
+"""
+import json
+import os
+import sys
+
+COLUMNS = ["seq", "n", "m"]
+
+
+class IncrementalScans:
+    """Scans the whole table once, and from then on what was appended since the last snapshot that it saw."""
+
+    def __init__(self, request):
+        self.location = request["location"]
+        self.snapshot_id = None
+
+    def poll(self):
+        from pyiceberg.table import StaticTable
+
+        table = StaticTable.from_metadata(self.location)
+        if self.snapshot_id is None:
+            scan = table.scan()
+        else:
+            scan = table.incremental_append_scan(from_snapshot_id_exclusive=self.snapshot_id)
+        rows = scan.to_arrow().to_pylist()
+        self.snapshot_id = table.current_snapshot().snapshot_id
+        return rows
+
+    def close(self):
+        pass
+
+
+class StreamingRead:
+    """A query that either keeps running, and so keeps its schema, or starts from its checkpoint for each poll."""
+
+    def __init__(self, request):
+        self.request = request
+        self.query = None
+        self.rows = []
+
+    def start(self):
+        skips = str(self.request["skipsChanges"]).lower()
+        options = {"streaming-skip-overwrite-snapshots": skips, "streaming-skip-delete-snapshots": skips}
+        source = spark_session().readStream.format("iceberg").options(**options).load(self.request["location"])
+        sink = source.writeStream.foreachBatch(lambda batch, _: self.rows.extend(row.asDict() for row in batch.collect()))
+        return sink.option("checkpointLocation", self.request["checkpoint"]).trigger(processingTime="500 milliseconds").start()
+
+    def poll(self):
+        self.query = self.query or self.start()
+        # The first call may end with a look at the table from before this poll.
+        self.query.processAllAvailable()
+        self.query.processAllAvailable()
+        if not self.request["keepsRunning"]:
+            self.close()
+        rows, self.rows = self.rows, []
+        return rows
+
+    def close(self):
+        if self.query is not None:
+            self.query.stop()
+        self.query = None
+
+
+def spark_session():
+    from pyspark.sql import SparkSession
+
+    os.environ["SPARK_LOCAL_IP"] = "127.0.0.1"
+    options = {
+        "spark.driver.extraClassPath": f"{os.environ['ICEBERG_JARS']}/*",
+        "spark.driver.extraJavaOptions": "-XX:+UseSerialGC -XX:TieredStopAtLevel=1",
+        "spark.sql.catalog.default_iceberg": "org.apache.iceberg.spark.SparkCatalog",
+        "spark.sql.catalog.default_iceberg.type": "hadoop",
+        "spark.sql.catalog.default_iceberg.warehouse": os.getcwd(),
+        "spark.sql.catalog.default_iceberg.cache-enabled": "false",
+        "spark.log.level": "OFF",
+        "spark.ui.enabled": "false",
+    }
+    return SparkSession.builder.master("local[1]").config(map=options).getOrCreate()
+
+
+def answer(request):
+    if "checkpoint" not in request:
+        for follower in followers.values():
+            follower.close()
+        followers.clear()
+        return {}
+    follower = followers.setdefault(request["checkpoint"], follower_class(request))
+    try:
+        rows = follower.poll()
+    except Exception as error:
+        return {"error": str(error)}
+    return {"rows": [{name: None if row[name] is None else float(row[name]) for name in COLUMNS if name in row} for row in rows]}
+
+
+follower_class = {"pyiceberg": IncrementalScans, "spark": StreamingRead}[sys.argv[1]]
+followers = {}
+# Spark's JVM inherits the standard output, and prints warnings to it.
+answers = os.fdopen(os.dup(1), "w")
+os.dup2(2, 1)
+for line in sys.stdin:
+    print(json.dumps(answer(json.loads(line))), file=answers, flush=True)
