@@ -61,7 +61,10 @@ const { values } = parseArgs({
 });
 
 function shapesOf(events: readonly Event[]): Shape[] {
-  const large = Array.from({ length: 1000 }, (_, at) => ({ ...events[10 * at], related: events.slice(10 * at + 1, 10 * at + 10) }) as Event);
+  const large = Array.from(
+    { length: 1000 },
+    (_, at) => ({ ...events[10 * at], related: events.slice(10 * at + 1, 10 * at + 10) }) as Event,
+  );
   return [
     { name: "1,000 x 300 B", events: events.slice(0, 1000), weight: 1 },
     { name: "10,000 x 300 B", events, weight: 1 },
@@ -108,4 +111,4 @@ for (const shape of shapesOf(new EventSource(1).first(10_000))) {
   for (const { form, costs } of results) rows.push([shape.name, form.name, median(costs).toFixed(2), ratio(costs, floor).toFixed(2)]);
 }
 for (const line of describeMachine()) console.log(line);
-console.log(renderTable(["batch", "form", "server µs per event", "ratio"], rows));
+console.log(renderTable([["batch", "form", "server µs per event", "ratio"], ...rows]));

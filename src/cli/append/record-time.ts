@@ -1,11 +1,11 @@
 /** The flags of `pico append` that give records an event time. */
+import { eventTimeOfField } from "../../services/values/record-fields.ts";
 import { toEventTimeMs } from "../../wire/event-time.ts";
-import { quoteInput } from "../../wire/quote-input.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import type { Protocol } from "../profiles/config-file.ts";
-import { describeMissingField, findField, invalidValue, type LineRange } from "./record-key.ts";
+import { invalidValue, type LineRange } from "./record-key.ts";
 
 export const TIME_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--event-time", "TIME", "event time of every record, such as 2026-03-01T12:00:00Z, or a Unix time", null),
@@ -29,11 +29,5 @@ export function readTimeFlags(values: FlagValues, protocol: Protocol): TimeSourc
 
 /** Throws `InvalidInput` unless the field has a time. `text` must be valid JSON. */
 export function timeOfValue(text: string, field: string, lines: LineRange): Date {
-  const root: unknown = JSON.parse(text);
-  const time = findField(root, field);
-  const name = JSON.stringify(field);
-  if (time === undefined) throw invalidValue(lines, describeMissingField(root, name));
-  const invalid = (problem: string): Error =>
-    invalidValue(lines, `has ${quoteInput(typeof time === "string" ? time : JSON.stringify(time))} in field ${name}, which ${problem}`);
-  return new Date(toEventTimeMs(time, invalid));
+  return new Date(eventTimeOfField(text, field, (problem) => invalidValue(lines, problem)));
 }

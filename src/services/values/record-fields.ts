@@ -1,5 +1,6 @@
 /** Takes a record's key and event time from fields of its JSON value. Appends over HTTP and the command line share these rules. */
 import { JSON_DEPTH_MAX } from "../../domain/limits.ts";
+import { assert } from "../../lib/assert.ts";
 import { memberOf, unquote, visitMembers } from "../../lib/encoding/json-text.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import { toEventTimeMs } from "../../wire/event-time.ts";
@@ -68,6 +69,20 @@ export class RecordFields {
     const dotted = this.#finder.hasRepeatedField ? memberOf(json, name) : undefined;
     return dotted ?? json.slice(range.start, range.end);
   }
+}
+
+/** For one value. `json` must be valid. */
+export function keyOfField(json: string, field: string, invalid: InvalidValue): string {
+  const { key } = new RecordFields({ keyField: field, eventTimeField: null }).read(json, invalid);
+  assert(key !== null, "a key field gives a key");
+  return key;
+}
+
+/** For one value. `json` must be valid. */
+export function eventTimeOfField(json: string, field: string, invalid: InvalidValue): number {
+  const { eventTimeMs } = new RecordFields({ keyField: null, eventTimeField: field }).read(json, invalid);
+  assert(eventTimeMs !== undefined, "a field for event times gives a time");
+  return eventTimeMs;
 }
 
 /** Returns a string without its quotes, and a number or a boolean as it is written. Parsing would round an id above 2^53. */

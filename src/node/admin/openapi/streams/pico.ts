@@ -19,9 +19,9 @@ import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../domain/limits.ts
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
 import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } from "../../../../wire/jobs.ts";
 import { PicoRecord } from "../../../../wire/schemas/records.ts";
+import { EVENT_TIME_FIELD_PARAMETER, KEY_FIELD_PARAMETER, SPLIT_PARAMETER } from "../../../../wire/split-parameters.ts";
 import { GUESSED_PARAMETER, INDEXES_PARAMETER } from "../../../../wire/topic-headers.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
-import { EVENT_TIME_FIELD_PARAMETER, KEY_FIELD_PARAMETER, SPLIT_PARAMETER } from "../../../../wire/split-parameters.ts";
 import { PicoBatch, PicoList } from "./pico-bodies.ts";
 import {
   badRequest,

@@ -39,7 +39,11 @@ export async function refusalOf(request: Promise<Response>): Promise<string> {
 export async function recordsOf(url: string): Promise<ReadRecord[]> {
   const { origin, pathname } = new URL(url);
   const records = await Array.fromAsync(new PicoClient({ url: origin }).topic(pathname).records({ live: "off" }));
-  return records.map(({ body, key, eventTimeMs }) => ({ body: utf8Decoder.decode(body ?? undefined), key: key && utf8Decoder.decode(key), eventTimeMs }));
+  return records.map(({ body, key, eventTimeMs }) => ({
+    body: utf8Decoder.decode(body ?? undefined),
+    key: key && utf8Decoder.decode(key),
+    eventTimeMs,
+  }));
 }
 
 export async function bodiesOf(url: string): Promise<string[]> {

@@ -1,5 +1,10 @@
 import { expect, test } from "bun:test";
-import { buildSplitRecords, packSplitRecords, type RecordOptions, splitRecordsMax } from "../../../../../src/api/http/pico/plain/split-records.ts";
+import {
+  buildSplitRecords,
+  packSplitRecords,
+  type RecordOptions,
+  splitRecordsMax,
+} from "../../../../../src/api/http/pico/plain/split-records.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../../../../src/domain/limits.ts";
 import { runInline } from "../../../../../src/lib/async/work-queue.ts";
 import { MIB } from "../../../../../src/lib/units.ts";
