@@ -130,8 +130,11 @@ export class TableDirectory {
       if (isExpired && (await this.#exists(snapshot["manifest-list"]))) expired.push(snapshot);
     }
     for (const [at, snapshot] of expired.entries()) {
-      const kept = new Set((await this.readManifests(expired[at + 1] ?? oldest)).map(({ url }) => url));
+      const next = expired[at + 1] ?? oldest;
+      const nextManifests = await this.readManifests(next);
+      const kept = new Set(nextManifests.map(({ url }) => url));
       const dropped = (await this.readManifests(snapshot)).filter(({ url }) => !kept.has(url));
+      if (next?.["parent-snapshot-id"] !== snapshot["snapshot-id"]) await this.#deleteLeftFiles(dropped, nextManifests);
       for (const manifest of dropped) {
         if (manifest.deleted_files_count === 0 || !(await this.#exists(manifest.url))) continue;
         await this.delete((await this.readEntries(manifest)).flatMap(({ status, file }) => (status === "deleted" ? [file.url] : [])));
@@ -142,6 +145,22 @@ export class TableDirectory {
     // Earlier releases kept as many versions as snapshots, and those are deleted too.
     const oldVersions = new Set([version - Math.min(VERSIONS_KEPT, snapshotsMax), version - snapshotsMax]);
     await this.delete([...oldVersions].filter((old) => old > 0).map((old) => this.metadataUrl(old)));
+  }
+
+  /** If an erasure has expired the snapshots between two others, no entry says which files those have deleted. */
+  async #deleteLeftFiles(dropped: readonly ManifestFile[], next: readonly ManifestFile[]): Promise<void> {
+    const leftKeys = new Set<string>();
+    for (const manifest of dropped) {
+      if (!(await this.#exists(manifest.url))) continue;
+      for (const { file } of await this.readEntries(manifest)) leftKeys.add(keyOfUrl(this.key, file.url));
+    }
+    if (leftKeys.size === 0) return;
+    for (const manifest of next) {
+      // A restored table may lack it, and then nothing shows which files are still needed.
+      if (!(await this.#exists(manifest.url))) return;
+      for (const { file } of await this.readEntries(manifest)) leftKeys.delete(keyOfUrl(this.key, file.url));
+    }
+    await deleteAll(this.store, [...leftKeys]);
   }
 
   async delete(urls: readonly string[]): Promise<void> {
