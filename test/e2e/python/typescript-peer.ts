@@ -5,6 +5,7 @@
  */
 import { PermanentError, PicoClient, StepError } from "../../../src/client/index.ts";
 import { QUEUE_SETTINGS } from "../../../src/wire/queue-settings.ts";
+import { SETTINGS } from "../../../src/wire/stream-settings.ts";
 
 const [role = "", url = "", name = ""] = process.argv.slice(2);
 const queue = new PicoClient({ url }).queue(name);
@@ -48,6 +49,10 @@ const roles: Record<string, () => Promise<unknown>> = {
 
   async "declared-settings"() {
     return QUEUE_SETTINGS;
+  },
+
+  async "declared-stream-settings"() {
+    return SETTINGS;
   },
 
   async "finish-steps"() {

@@ -1,4 +1,4 @@
-"""The Python client of PicoMQ: jobs with progress, results and durable steps, and streams.
+"""The Python client of PicoMQ: jobs with progress, results and durable steps, and streams, topics and consumer groups.
 
 Start with `Client`::
 
@@ -39,6 +39,9 @@ from ._reader import Reader
 from ._records import Record
 from ._redrive import RedriveResult, SkippedCall, SkippedChildren
 from ._stream import Stream
+from ._topic.layout import HotKey, TopicDecision, TopicLayout, TopicSegment
+from ._topic.listed_stream import ListedStream
+from ._topic.settings import StreamSettings, StreamSettingsInput
 from ._worker.batches.job_batch import JobBatch
 from ._worker.cancellation import Cancellation
 from ._worker.job import Job
@@ -58,6 +61,7 @@ __all__ = [
     "GroupMember",
     "GroupStatus",
     "GroupUnit",
+    "HotKey",
     "Job",
     "JobBatch",
     "JobError",
@@ -67,6 +71,7 @@ __all__ = [
     "KeyBacklog",
     "LeaseLost",
     "ListedJob",
+    "ListedStream",
     "Listing",
     "NewJob",
     "OutboxStatement",
@@ -95,5 +100,10 @@ __all__ = [
     "StepRunner",
     "StoredError",
     "Stream",
+    "StreamSettings",
+    "StreamSettingsInput",
+    "TopicDecision",
+    "TopicLayout",
+    "TopicSegment",
     "Wait",
 ]

@@ -23,7 +23,7 @@ from ._errors import PicoError
 from ._http.messages import Request
 from ._http.retries import system_random
 from ._http.transport import Transport
-from ._new_records import BATCH_TYPE, encode_batch
+from ._new_records import BINARY_BATCH, BatchFormat
 from ._stored_parts import NoteStored, StoredPart, read_parts_of_error, read_stored_parts
 
 #: All clients share this many ids, because a stream remembers each id for days, and only a limited number.
@@ -132,6 +132,7 @@ class Appender:
         partitions: KnownPartitions,
         *,
         headers: Mapping[str, str] | None = None,
+        batch_format: BatchFormat = BINARY_BATCH,
         may_duplicate: bool = False,
         repeat: Repeat | None = None,
         note_stored: NoteStored | None = None,
@@ -159,7 +160,7 @@ class Appender:
         try:
             while True:
                 batch_records = [records[index] for index in missing]
-                batch = _Batch(self._transport, path, batch_records, headers or {}, stamp, partitions, note_batch_parts)
+                batch = _Batch(self._transport, path, batch_records, batch_format, headers or {}, stamp, partitions, note_batch_parts)
                 try:
                     appended = (repeat or self._transport.repeat)(batch.attempt)
                 except PicoError as error:
@@ -195,6 +196,7 @@ class _Batch:
         transport: Transport,
         path: str,
         records: Sequence[bytes],
+        batch_format: BatchFormat,
         headers: Mapping[str, str],
         stamp: Stamp,
         partitions: KnownPartitions,
@@ -203,9 +205,9 @@ class _Batch:
         stamp_headers = {"pico-producer-id": stamp.id, "pico-producer-epoch": str(stamp.epoch), "pico-producer-seq": str(stamp.seq)}
         self._transport = transport
         self._path = path
-        self._body = encode_batch(records)
+        self._body = batch_format.encode(records)
         self._record_count = len(records)
-        self._headers = {**headers, **stamp_headers, "content-type": BATCH_TYPE}
+        self._headers = {**headers, **stamp_headers, "content-type": batch_format.content_type}
         self._partitions = partitions
         self._note_stored = note_stored
         #: Other batches may change `partitions` between the attempts of this one.

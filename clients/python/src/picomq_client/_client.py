@@ -24,6 +24,7 @@ from ._result_waits import ResultWaits
 from ._sender import Sender
 from ._signing import sign_event_stream_url
 from ._stream import Stream
+from ._topic.listed_stream import ListedStream, read_listed_stream
 from ._value_types import Body
 from ._worker.options import Handler, WorkOptions
 from ._worker.running import run_worker, run_worker_async
@@ -123,6 +124,14 @@ class Client:
     def stream(self, name: str) -> Stream:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""
         return Stream(self._transport, self._appender, name)
+
+    def topic(self, name: str) -> Stream:
+        """The same as `stream`. Pass `partitions` or `segments` to the handle's `create` or `ensure`."""
+        return self.stream(name)
+
+    def list_streams(self, *, prefix: str = "", starts_with: str = "", page_size: int | None = None) -> Listing[ListedStream]:
+        """Like `list_queues`, for streams and topics. Their names begin with a slash."""
+        return self._list("/", read_listed_stream, lambda stream: stream.name, prefix, starts_with, page_size)
 
     def signed_url(self, name: str, *, ttl: Seconds = 600, public_url: str | None = None) -> str:
         """Returns a URL with which a page's `EventSource` can follow one stream or topic from its start.

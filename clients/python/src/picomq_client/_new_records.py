@@ -1,16 +1,18 @@
-"""Encodes records in the binary batch format of the Pico protocol, which `docs/reference/pico-protocol.md` describes."""
+"""Encodes records in the batch formats of the Pico protocol, which `docs/reference/pico-protocol.md` describes."""
 
 from __future__ import annotations
 
+import base64
 import struct
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
+from ._json import Document
 from ._lazy_text import is_lazy_text, resolve_text
 
 Binary = bytes | bytearray | memoryview
 Headers = Mapping[str, str | bytes | None]
 
-BATCH_TYPE = "application/vnd.picomq.batch"
 BATCH_VERSION = 1
 BATCH_RECORDS_MAX = 1000
 #: A request stays below 1 MiB, which is the default limit of many gateways, unless it has a single larger record.
@@ -26,9 +28,7 @@ def encode_record(
     parts = [] if event_time_ms is None else [struct.pack(">iq", EVENT_TIME_MARK, event_time_ms)]
     parts += [_encode_field("the key", resolve_text(key)), struct.pack(">I", len(headers))]
     for name, value in headers:
-        if not isinstance(name, str):
-            raise TypeError(f"the name of a header is {name!r}; pass a str")
-        parts.append(_encode_field("the name of a header", name))
+        parts.append(_encode_field("the name of a header", _checked_header_name(name)))
         parts.append(_encode_field(f"the header {name}", value))
     parts.append(_encode_field("the body", body))
     return b"".join(parts)
@@ -36,6 +36,29 @@ def encode_record(
 
 def encode_batch(records: Sequence[bytes]) -> bytes:
     return struct.pack(">BI", BATCH_VERSION, len(records)) + b"".join(records)
+
+
+def encode_json_record(key: str | bytes | None, headers: Sequence[tuple[str, str | bytes | None]]) -> Document:
+    """Returns a record of a JSON batch, without its body."""
+    return {
+        "key_b64": _to_base64("the key", resolve_text(key)),
+        "headers": [{"name": _checked_header_name(name), "value_b64": _to_base64(f"the header {name}", value)} for name, value in headers],
+    }
+
+
+def encode_json_batch(records: Sequence[bytes]) -> bytes:
+    return b'{"records":[' + b",".join(records) + b"]}"
+
+
+@dataclass(frozen=True)
+class BatchFormat:
+    content_type: str
+    encode: Callable[[Sequence[bytes]], bytes]
+
+
+BINARY_BATCH = BatchFormat("application/vnd.picomq.batch", encode_batch)
+#: Only this one can hold the ticket of a payload.
+JSON_BATCH = BatchFormat("application/vnd.picomq.batch+json", encode_json_batch)
 
 
 def split_into_batches(records: Iterable[bytes]) -> Iterator[list[bytes]]:
@@ -69,7 +92,23 @@ def checked_items(name: str, items: Iterable[object]) -> Iterable[object]:
 def _encode_field(name: str, value: str | bytes | None) -> bytes:
     if value is None:
         return struct.pack(">i", NULL_LENGTH)
-    if not isinstance(value, str | Binary):
-        raise TypeError(f"{name} is {value!r}; pass a str or bytes")
-    data = value.encode() if isinstance(value, str) else bytes(value)
+    data = _to_bytes(name, value)
     return struct.pack(">i", len(data)) + data
+
+
+def _to_base64(name: str, value: str | bytes | None) -> str | None:
+    return None if value is None else base64.b64encode(_to_bytes(name, value)).decode()
+
+
+def _to_bytes(name: str, value: str | bytes) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
+    if not isinstance(value, Binary):
+        raise TypeError(f"{name} is {value!r}; pass a str or bytes")
+    return bytes(value)
+
+
+def _checked_header_name(name: str) -> str:
+    if not isinstance(name, str):
+        raise TypeError(f"the name of a header is {name!r}; pass a str")
+    return name

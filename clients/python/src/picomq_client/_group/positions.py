@@ -10,7 +10,7 @@ from .._errors import PicoError
 from .._http.messages import Request, Response
 from .._http.transport import Transport
 from .._paths import query, stream_path
-from .._topic.layout import TopicLayout, layout_path, read_layout
+from .._topic.layout import TopicLayout, get_layout
 from .unit import format_unit, parse_unit
 
 #: The oldest record, the next new one, or the first that was appended at or after a time.
@@ -26,7 +26,7 @@ def check_start(name: str, start: object) -> None:
 
 def find_positions(transport: Transport, name: str, start: Start) -> dict[str, int]:
     """Includes the sealed segments: one that lies before the start gets its end, and so counts as finished."""
-    layout = transport.call(Request("GET", layout_path(name)), read_layout)
+    layout = get_layout(transport, name)
     positions = {}
     for segment in _segment_ids(layout):
         try:
@@ -41,7 +41,7 @@ def find_positions(transport: Transport, name: str, start: Start) -> dict[str, i
 def find_unit_position(transport: Transport, unit: str, target: Start | int) -> dict[str, int]:
     """Like `find_positions`, for one unit, in which the target may also be a sequence number."""
     name, segment = parse_unit(unit)
-    layout = transport.call(Request("GET", layout_path(name)), read_layout)
+    layout = get_layout(transport, name)
     ids = _segment_ids(layout)
     if segment is None and len(ids) == 1:
         segment = ids[0]

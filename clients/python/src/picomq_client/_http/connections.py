@@ -19,6 +19,7 @@ from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from .._concurrency.scope import current_scope
 from .._concurrency.variables import reset_variable, set_variable
+from .messages import ChunkedBody
 from .proxy_environment import proxy_for
 from .tls import TlsContexts, TlsOptions
 
@@ -115,7 +116,9 @@ class Connections:
         self._proxy = proxy
         self._managers_by_origin: dict[tuple[str, str], urllib3.PoolManager] = {}
 
-    def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float) -> urllib3.BaseHTTPResponse:
+    def send(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | ChunkedBody | None, timeout: float
+    ) -> urllib3.BaseHTTPResponse:
         """Makes one attempt, and reads the whole response. It follows no redirect, because urllib3 would drop the token."""
         # urllib3 applies the timeout for connecting to the upload too.
         is_large = body is not None and len(body) > SMALL_BODY_BYTES_MAX

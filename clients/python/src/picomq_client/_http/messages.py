@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Protocol
 
 from .._errors import PicoError
 from .._json import Document
 
 JSON_HEADERS = {"content-type": "application/json"}
+
+
+class ChunkedBody(Protocol):
+    """A body that is not in memory. Each iteration starts at its beginning. Its request needs a `content-length`."""
+
+    def __len__(self) -> int: ...
+
+    def __iter__(self) -> Iterator[bytes]: ...
 
 
 @dataclass(frozen=True)
@@ -20,7 +28,7 @@ class Request:
     method: str
     #: The path and query, relative to the client's URL.
     path: str
-    body: bytes | None = None
+    body: bytes | ChunkedBody | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
     #: How long the server may hold the request before it responds, in seconds. The timeout comes on top.
     wait: float = 0

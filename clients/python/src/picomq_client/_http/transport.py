@@ -80,6 +80,10 @@ class Transport:
                 raise
         return self._follow_redirects(request, renewed)
 
+    def send_to_store(self, request: Request, url: str) -> Response:
+        """Makes one attempt at a signed URL of the object store, without the token. Returns the response, whatever its status."""
+        return self._send(request, url, None)
+
     def _follow_redirects(self, request: Request, token: str | None) -> Response:
         url = self.url + request.path
         for _ in range(REDIRECTS_MAX + 1):

@@ -6,15 +6,13 @@ which cannot derive one type from another. `tests/test_settings.py` compares bot
 
 from __future__ import annotations
 
-import math
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
-from typing import Any, Literal, TypedDict
+from typing import Literal, TypedDict
 
-from .._durations import Seconds, checked_seconds, to_milliseconds
+from .._durations import Seconds
 from .._json import Document
-from .._paths import stream_name
+from .._setting import Setting, translate_rejection
 
 DURATION = {"kind": "duration"}
 LIMIT = {"kind": "limit", "is_removable": True}
@@ -82,34 +80,8 @@ class QueueSettingsInput(TypedDict, total=False):
     labels: Mapping[str, str | None] | None
 
 
-@dataclass(frozen=True)
-class _Setting:
-    name: str
-    kind: Literal["duration", "limit", "stream", "plain"] = "plain"
-    #: Whether the server takes null for it.
-    is_removable: bool = False
-
-    @property
-    def server_name(self) -> str:
-        first, *others = self.name.split("_")
-        return first + "".join(word.title() for word in others) + ("Ms" if self.kind == "duration" else "")
-
-    def encode(self, value: Any) -> object:
-        if value is None or (self.kind == "limit" and value == math.inf):
-            return None
-        if self.kind == "duration":
-            # The server knows each setting's own range. This bound only keeps out an infinity, which JSON lacks.
-            return to_milliseconds(checked_seconds(self.name, value, 0, 2**32))
-        return stream_name(value) if self.kind == "stream" else value
-
-    def decode(self, value: Any) -> Any:
-        return value / 1000 if self.kind == "duration" else value
-
-
-SETTINGS = {each.name: _Setting(each.name, **each.metadata) for each in fields(QueueSettings)}
+SETTINGS = {each.name: Setting(each.name, **each.metadata) for each in fields(QueueSettings)}
 BY_SERVER_NAME = {setting.server_name: setting for setting in SETTINGS.values()}
-#: A word of a message. Quoted text and paths are the user's own, so each counts as one word, which is no setting's name.
-WORD = re.compile(r'"(?:[^"\\]|\\.)*"|/\S+|\w+')
 
 
 def encode_settings(given: Mapping[str, object], *, none_removes: bool) -> Document:
@@ -131,18 +103,6 @@ def read_settings(status: Document) -> QueueSettings:
 
 
 def in_python_terms(message: str) -> str:
-    """Rewrites the server's rejection of a setting with this package's names, and with seconds for the numbers that follow a duration."""
-    subject: _Setting | None = None
-
-    def translate(match: re.Match[str]) -> str:
-        nonlocal subject
-        word = match[0]
-        if word in BY_SERVER_NAME:
-            subject = BY_SERVER_NAME[word]
-            return subject.name
-        if subject is not None and subject.kind == "duration" and word.isdecimal():
-            return f"{int(word) / 1000:.15g} s"
-        return {"null": "None", "true": "True", "false": "False"}.get(word, word)
-
+    """Rewrites the server's rejection of a setting with this package's names and units."""
     message = message.replace("allow a change (?update=true, ensure or --update)", "call ensure to change it")
-    return WORD.sub(translate, message.replace("Ms must be a whole number", "Ms must be"))
+    return translate_rejection(message, SETTINGS.values())

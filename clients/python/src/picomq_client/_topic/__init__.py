@@ -1,1 +1,1 @@
-"""The handle of a topic, with its settings and its layout."""
+"""What streams and topics have besides their records: settings, a layout, and an entry in the list."""
