@@ -74,7 +74,7 @@ export interface RequestBodiesOptions {
   readonly idleSeconds?: number;
   /** Told of the large bodies of failed requests. */
   readonly memory?: GarbageMeter | undefined;
-  /** What the refusal of an oversized body advises. @default to send less, or to raise `--max-request-size` */
+  /** What the refusal of an oversized body advises. @default to send less, to use a payload, or to raise `--max-request-size` */
   readonly tooLargeRemedy?: string;
   /** @default no append waits */
   readonly engine?: Pick<Engine, "waitForBacklog"> | undefined;
@@ -106,7 +106,7 @@ export class RequestBodies {
       idleSeconds = IDLE_SECONDS,
       memory,
       engine,
-      tooLargeRemedy = "send less at a time or raise --max-request-size",
+      tooLargeRemedy = "send less at a time, upload a large body as a payload, or raise --max-request-size",
     }: RequestBodiesOptions = {},
   ) {
     this.bytesMax = bytesMax;
