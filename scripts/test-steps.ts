@@ -86,6 +86,7 @@ const processes: Stage = [
   secondTierTests("slower tests of the protocols", ["test/api"], 300, 15),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 480, 10)),
+  program("rules of groups in both languages", "test/e2e/group-rules/run.ts", [], 75, 6),
   tuned(
     program(
       "generated handlers in Python",
