@@ -111,6 +111,14 @@ test.each([
   await expect(stream.append("a")).rejects.toMatchObject({ status, isOutcomeUnknown });
 });
 
+test("a gateway's 413 mentions payloads", async () => {
+  const { stream } = await openHandles(
+    gateway(() => new Response("<html>", { status: 413 })),
+    {},
+  );
+  await expect(stream.append("a")).rejects.toThrow("upload a large body as a payload");
+});
+
 test("a node's own rejection has stored nothing", async () => {
   const { stream, queue } = await openHandles(fetch, {});
   await expect(stream.append("a", { expectedTail: 7 })).rejects.toMatchObject({ code: "match_failed", isOutcomeUnknown: false });

@@ -42,7 +42,8 @@ def test_a_group_gets_the_payload_of_a_topic_with_its_key_and_headers(pico, name
     asyncio.run(topic.append_payload_async(DATA, key=b"\xff", headers={"from": "ada"}, content_type="image/png", file_name="a.png"))
     with pico.group(name).consume(name, follow=False) as consumer:
         [record] = consumer
-    assert (record.key, record.headers["from"]) == (b"\xff", "ada")
+    [read] = topic.read()
+    assert (record.key, record.headers["from"], record.segment) == (b"\xff", "ada", read.segment)
     assert (record.payload.content_type, record.payload.file_name, record.payload.read()) == ("image/png", "a.png", DATA)
 
 
@@ -100,7 +101,9 @@ def test_text_is_rejected_because_it_could_be_a_path_or_the_content(stream):
             stream.append_payload(source)
 
 
-def test_the_error_for_a_large_record_mentions_payloads(stream):
+def test_the_error_for_a_large_record_mentions_payloads(start_proxy, stream):
+    with pytest.raises(PicoError, match=r"too large for a proxy.*as a payload"):
+        Client(start_proxy(lambda request: respond(413)).url).stream(stream.name).append("small")
     with pytest.raises(PicoError, match="as a payload") as raised:
         stream.append(bytes(33 * 1024 * 1024))
     assert raised.value.code == "payload_too_large"

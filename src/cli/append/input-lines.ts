@@ -5,7 +5,7 @@ import { LINE_FEED } from "../../lib/encoding/ascii.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { compressionOf, MAGIC_BYTES } from "./compression.ts";
 import { InputDecoder, type InputEncoding } from "./input-encoding.ts";
-import { InvalidInput } from "./invalid-input.ts";
+import { describeTooLong, InvalidInput } from "./invalid-input.ts";
 import { LineSplitter, LineTooLong } from "./line-splitter.ts";
 
 /** The longest accepted line: the largest record that a server with default settings accepts. */
@@ -75,7 +75,7 @@ export class InputLines {
     } catch (error) {
       if (!(error instanceof LineTooLong)) throw error;
       const lastLine = this.#number + 1;
-      throw new InvalidInput(`line ${lastLine} is longer than ${CLI_LINE_BYTES_MAX} bytes, the largest record`, { kind: "skip", lastLine });
+      throw new InvalidInput(describeTooLong(`line ${lastLine}`, CLI_LINE_BYTES_MAX), { kind: "skip", lastLine });
     }
   }
 

@@ -23,3 +23,7 @@ export class InvalidInput extends Error {
     super(message);
   }
 }
+
+export function describeTooLong(subject: string, bytesMax: number): string {
+  return `${subject} is longer than ${bytesMax} bytes, the largest record (pico append --file uploads more as a payload)`;
+}

@@ -32,6 +32,8 @@ const GATEWAY_TIMEOUT_STATUSES: readonly number[] = [408, 499];
 /** The codes in a node's 503. A gateway's may be JSON with an `error` too. */
 const UNAVAILABLE_CODES: readonly unknown[] = ["unavailable", "coordinator_unavailable"];
 
+const BODY_TOO_LARGE =
+  "the body is too large for a proxy; send less at a time, upload a large body as a payload, or raise the proxy's limit";
 const HEADERS_TOO_LARGE =
   "the request's headers are too large for the node or a proxy; if the token is a provider's, set that up to send fewer roles";
 
@@ -85,6 +87,7 @@ function provesNoEffect(response: ErrorResponse, { facts, isFromGateway = false 
 /** For a response without a message, such as any response to `HEAD`. */
 function describeStatus({ request: { method, path }, status }: ErrorResponse): string {
   if (status === 401) return `${method} ${path} needs a valid token`;
+  if (status === 413) return `${method} ${path}: ${BODY_TOO_LARGE}`;
   if (status === 431) return `${method} ${path}: ${HEADERS_TOO_LARGE}`;
   if (status === 403 && method === "HEAD") {
     const name = decodeURIComponent(path.split("?")[0] ?? "");

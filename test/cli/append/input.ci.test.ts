@@ -87,6 +87,7 @@ describe.each(["pico", "ds"])("over %s", (protocol) => {
     await using file = await prepare(protocol, "text/plain", `a\n${"x".repeat(2 * REQUEST_BYTES_MAX)}\nb\n`);
     const { message, hint } = await file.append();
     expect(message).toContain("the record that ends on line 2 is too large");
+    expect(message).toContain("as a payload");
     expect((await file.shell(hint)).exitCode).toBe(0);
     expect(await file.records()).toEqual(["a", "b"]);
   });

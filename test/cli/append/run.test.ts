@@ -201,7 +201,9 @@ test("a line longer than the largest record is rejected before it ends", async (
   input.give("a\n");
   const chunk = new Uint8Array(256 * 1024).fill(0x78);
   input.give(...Array.from({ length: CLI_LINE_BYTES_MAX / chunk.length + 1 }, () => chunk));
-  expect((await stopped(run.run())).message).toMatch(/^line 2 is longer than 33554432 bytes, the largest record; 1 line is durable/);
+  expect((await stopped(run.run())).message).toMatch(
+    /^line 2 is longer than 33554432 bytes, the largest record \(.* as a payload\); 1 line is durable/,
+  );
 });
 
 test("a producer failure ends the run while the input is idle, and the message says what is durable", async () => {

@@ -146,6 +146,10 @@ class Fetcher:
         unit.stream_tag = tag or unit.stream_tag
         unit.tail = position if response.headers.get("pico-up-to-date") == "true" else None
         unit.end = position if response.headers.get("pico-closed") == "true" else None
+        # The page of a single segment does not name it.
+        if unit.is_in_topic:
+            for record in records:
+                record.segment = unit.segment
         return Page(unit, records, position)
 
     def _pause_after(self, unit: HeldUnit, error: PicoError) -> float:

@@ -30,6 +30,7 @@ class HeldUnit:
         #: Distinguishes the unit from a later one with the same name.
         self.id: int = assigned["id"]
         self.stream, segment = parse_unit(self.name, names)
+        self.is_in_topic = segment is not None
         # A plain stream is read as segment 0, which stays valid if the stream grows into a topic.
         self.segment = segment or 0
         #: Whether the group has been here before, so that records which retention has removed count as skipped.
