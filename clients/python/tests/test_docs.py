@@ -17,13 +17,14 @@ from support.waiting import WAIT_SECONDS_MAX
 EXAMPLE = ROOT / "examples/python-worker"
 GUIDES_WITH_OWN_TESTS = {"python-django.md", "python-testing.md"}
 GUIDES = [f"docs/guides/{path.name}" for path in sorted(ROOT.glob("docs/guides/python*.md")) if path.name not in GUIDES_WITH_OWN_TESTS]
+SHARED_GUIDES = [f"docs/guides/{name}.md" for name in ("child-jobs", "groups", "payloads", "topics")]
 
 
 def blocks_of(page):
     return re.findall(r"^```python\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
 
 
-@pytest.mark.parametrize("page", [*GUIDES, "docs/guides/child-jobs.md", "docs/start/install.md", "clients/python/README.md"])
+@pytest.mark.parametrize("page", [*GUIDES, *SHARED_GUIDES, "docs/start/install.md", "clients/python/README.md"])
 def test_the_blocks_of_a_page_print_what_it_shows(own_node, page, capsys):
     blocks = blocks_of(page)
     assert blocks
