@@ -37,6 +37,8 @@ export interface TestListenerOptions {
   /** @default every stream is served here */
   readonly router?: ProtocolContext["router"];
   readonly committed?: ProtocolContext["committed"];
+  /** @default the view has no stream */
+  readonly appendTargets?: ProtocolContext["appendTargets"];
 }
 
 const NOTHING_COMMITTED: ProtocolContext["committed"] = {

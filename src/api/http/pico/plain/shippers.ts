@@ -26,7 +26,7 @@ export function mustBeForwarded({ method, headers }: Exchange): boolean {
 export function errorForShipper(exchange: Exchange, error: unknown): unknown {
   const { method, headers, name } = exchange;
   if (method !== "POST" || name === null || !isPicoError(error, "not_found") || !isFromShipper(headers)) return error;
-  // A parameter names a partition or a queue that the existing stream may lack.
-  if (error.details.isPartial === true || exchange.topicId !== null || error.details.subcode !== undefined) return error;
+  // A 503 would claim that nothing was stored, but a topic may have been deleted during the append.
+  if (error.details.subcode !== "no_stream" || error.details.isPartial === true) return error;
   return unavailable(`${requestedName(exchange, name)} does not exist yet; create it, or send the header Pico-Create: true`);
 }
