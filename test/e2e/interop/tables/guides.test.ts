@@ -1,6 +1,5 @@
 /** Follows the guides to tables and typed columns, and runs their queries in DuckDB. Only the long tier has the time for that. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { readPage } from "../../../docs/recovery/support/blocks.ts";
@@ -49,12 +48,11 @@ testWithDuckDb("the guide to tables creates, queries and drops a table", async (
 
   await guide.follow("history");
   await expectQueryAsShown(machine, page, 0);
-  await guide.follow("interval", "off");
+  await guide.follow("interval", "expire", "off");
   await expectQueryAsShown(machine, page, 0);
   expect(await tableStatus()).toBe(200);
-  const [directory = ""] = readdirSync(machine.real("/srv/pico/data/files/_iceberg/shop.payments"));
-  machine.alias("5f0c2a9e-7", directory);
   await guide.follow("drop");
+  expect([...new Bun.Glob("**").scanSync(machine.real("/srv/pico/data/files/_iceberg"))]).toEqual([]);
   expect(await tableStatus()).toBe(404);
   expect(guide.differences).toEqual([]);
 });

@@ -98,13 +98,13 @@ test("an archive and a data directory have the table, which a restore makes read
   expect(await readRestoredTable(site, "--from", directory)).toEqual(original);
 });
 
-test("a dropped table leaves no directory and is no loss, and an earlier generation still has it", async () => {
+test("a dropped table leaves no file and is no loss, and an earlier generation still has it", async () => {
   await using site = await makeSiteWithFormerTable();
   await site.backUp("--keep", "1");
   await site.run(async (node) => {
     expect(await pico("topic", "drop-table", "/Gone", "--yes", "--endpoint", node.url)).toMatch(/^0 .*dropped=true/s);
   });
-  expect(fs.existsSync(join(site.data, "files", GONE))).toBe(false);
+  expect(filesIn(site.data, `files/${GONE}/**`)).toEqual([]);
   expect((await readRestoredTable(site)).rowCount).toBe(3);
   expect(await site.backUp()).toMatch(/^0 (?!.*table)/s);
   expect(filesIn(site.archive, "*/files/*")).toEqual([]);
