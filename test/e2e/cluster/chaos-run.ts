@@ -66,3 +66,9 @@ export function unexpectedErrors(cluster: PostgresCluster): readonly string[] {
   const lines = cluster.nodes.flatMap(({ logPath }) => readFileSync(logPath, "utf8").split("\n"));
   return lines.filter((line) => line.includes('"level":"error"') && !/fenced|"code":"(unknown_outcome|durability)"/.test(line));
 }
+
+export function checkChoice<Choice extends string>(flag: string, given: string, choices: readonly Choice[]): Choice {
+  const choice = choices.find((each) => each === given);
+  if (choice === undefined) throw new Error(`${flag} is ${given}, but must be one of ${choices.join(", ")}`);
+  return choice;
+}

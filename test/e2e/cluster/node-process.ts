@@ -43,6 +43,7 @@ export interface NodeOptions {
 export class NodeProcess extends ChildServer {
   readonly ports: Ports;
   readonly logPath: string;
+  readonly scheme: "http" | "https";
 
   /** Starts the process without waiting until it is ready. */
   constructor(options: NodeOptions) {
@@ -50,6 +51,7 @@ export class NodeProcess extends ChildServer {
     super(serveCommand(options, ["--log-format", "json"]), { logPath, environment: { ...cleanEnvironment(), ...environment } });
     this.ports = ports;
     this.logPath = logPath;
+    this.scheme = options.flags?.includes("--tls-cert") ? "https" : "http";
   }
 
   /** Starts the process and resolves once it is ready. */
@@ -65,8 +67,9 @@ export class NodeProcess extends ChildServer {
     return pages * 4096;
   }
 
-  /** Resolves with the milliseconds from the start of the process to `/ready` 200. */
+  /** Resolves with the milliseconds from the start of the process to `/ready` 200. With TLS, this process must trust the certificate. */
   async ready(limitMs = START_MS_MAX): Promise<number> {
+    if (this.scheme === "https") return this.untilReady(() => isSuccess(`https://127.0.0.1:${this.ports.admin}/ready`), limitMs);
     const connection = new HttpConnection(this.ports.admin);
     const isReady = async () => (await connection.request({ method: "GET", path: "/ready", timeoutMs: limitMs }))?.status === 200;
     try {
@@ -75,6 +78,13 @@ export class NodeProcess extends ChildServer {
       connection.close();
     }
   }
+}
+
+function isSuccess(url: string): Promise<boolean> {
+  return fetch(url).then(
+    ({ ok }) => ok,
+    () => false,
+  );
 }
 
 export interface FailedStart {

@@ -26,17 +26,27 @@ export interface ClusterOptions {
 }
 
 export class PostgresCluster implements AsyncDisposable {
+  readonly #nodes: TestNode[];
+
   private constructor(
-    readonly nodes: readonly TestNode[],
+    nodes: TestNode[],
     private readonly flagsOf: (nodeId: number) => readonly string[],
-  ) {}
+    private readonly environment: ClusterOptions["environment"],
+  ) {
+    this.#nodes = nodes;
+  }
+
+  get nodes(): readonly TestNode[] {
+    return this.#nodes;
+  }
 
   static async start(options: ClusterOptions): Promise<PostgresCluster> {
     const { metadata, storage, environment, program, size = 3, firstNodeId = 1, flagsOf = () => [] } = options;
     const nodes = await Promise.all(Array.from({ length: size }, () => TestNode.create(undefined, environment)));
     for (const [at, node] of nodes.entries()) node.program = typeof program === "function" ? program(at + 1) : (program ?? node.program);
     const urlOf = typeof metadata === "string" ? () => metadata : metadata;
-    const cluster = new PostgresCluster(nodes, (nodeId) => ["--meta-url", urlOf(nodeId), "--storage", storage, ...flagsOf(nodeId)]);
+    const allFlagsOf = (nodeId: number): string[] => ["--meta-url", urlOf(nodeId), "--storage", storage, ...flagsOf(nodeId)];
+    const cluster = new PostgresCluster(nodes, allFlagsOf, environment);
     try {
       const nodeIds = new Set([firstNodeId, ...nodes.map((_, at) => at + 1)]);
       for (const nodeId of nodeIds) await cluster.spawn(nodeId).ready();
@@ -56,6 +66,15 @@ export class PostgresCluster implements AsyncDisposable {
   /** Starts a new process for the node, without waiting until it is ready. */
   spawn(nodeId: number): NodeProcess {
     return this.node(nodeId).spawn("--node-id", String(nodeId), ...this.flagsOf(nodeId));
+  }
+
+  /** Starts a node with the next id and new ports, and returns its id once it is ready. It runs what the last node runs. */
+  async addNode(limitMs?: number): Promise<number> {
+    const node = await TestNode.create(undefined, this.environment);
+    node.program = this.node(this.#nodes.length).program;
+    const nodeId = this.#nodes.push(node);
+    await this.spawn(nodeId).ready(limitMs);
+    return nodeId;
   }
 
   /** Returns the ports of the Pico listeners, starting with this node's. */

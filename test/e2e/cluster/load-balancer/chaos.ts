@@ -15,7 +15,7 @@
  */
 import { parseArgs } from "node:util";
 import { SeededRandom } from "../../../support/seeded-random.ts";
-import { CHAOS_FLAGS, type ChaosRun, runChaos, unexpectedErrors } from "../chaos-run.ts";
+import { CHAOS_FLAGS, type ChaosRun, checkChoice, runChaos, unexpectedErrors } from "../chaos-run.ts";
 import { problemsOf } from "../problems-of.ts";
 import { FAULT_NAMES, Faults, isGraceful } from "./faults.ts";
 import { BALANCED_NODE_FLAGS, exitWithout, startHaproxy, startNginx } from "./load-balancer.ts";
@@ -89,10 +89,4 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     `the loads resume within ${flags.within} s, beyond a poll's wait`,
     longPauses.map(({ description }) => description),
   );
-}
-
-function checkChoice<Choice extends string>(flag: string, given: string, choices: readonly Choice[]): Choice {
-  const choice = choices.find((each) => each === given);
-  if (choice === undefined) throw new Error(`${flag} is ${given}, but must be one of ${choices.join(", ")}`);
-  return choice;
 }

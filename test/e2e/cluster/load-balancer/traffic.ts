@@ -1,4 +1,4 @@
-/** Runs loads through a load balancer, and keeps their histories. The loads learn no address of a node. */
+/** Runs loads that are given one address, that of a load balancer or of a node, and keeps their histories. */
 import { PicoClient } from "../../../../src/client/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { SuiteVerdicts } from "../../../support/test-report.ts";
@@ -15,7 +15,9 @@ export type Load = (traffic: Traffic) => Promise<void>;
 export interface Entrance {
   readonly url: string;
   readonly durableStreamsUrl: string;
-  readonly token?: string;
+  readonly token?: string | undefined;
+  /** The file of the authority that the loads in other processes must trust. */
+  readonly authorityPath?: string | undefined;
 }
 
 export interface TrafficOptions {

@@ -1,54 +1,49 @@
-/** Appends, a live reader, sends and a worker in the Python client. `python_client.py` makes the calls. */
-import { join } from "node:path";
-import { PythonProcess } from "../../../../support/python-process.ts";
-import { pythonWithSources } from "../../../python/environments.ts";
+/** Loads in the Python client. Each has a process and a client of its own. */
+import type { History, HistoryRules } from "../history.ts";
 import type { Traffic } from "../traffic.ts";
+import { PythonClient, type PythonTarget } from "./python-client.ts";
 import { LONG_POLL_MS, readAgainAtTheEnd, WORKER_POLL_MS } from "./reading.ts";
 
-const STREAM = "/python";
-const QUEUE = "python-jobs";
+/** As in `python_client.py`. */
+const KEY_COUNT = 8;
+const PARTITION_COUNT = 3;
+const OF_JOBS: HistoryRules = { writes: "retried", reader: "worker", pollMs: WORKER_POLL_MS };
 
-type Target = "stream" | "queue";
-type PythonEvent = { readonly target: Target } & (
-  | { readonly event: "written" }
-  | { readonly event: "failed"; readonly error: string; readonly isOutcomeUnknown: boolean }
-  | { readonly event: "delivered"; readonly number: number; readonly place: string }
-);
-
+/** Appends, a live reader, sends and a worker. */
 export async function python(traffic: Traffic): Promise<void> {
-  const interpreter = await pythonWithSources("load-balancer");
-  await traffic.client.stream(STREAM).create();
-  await traffic.client.queue(QUEUE).create();
-  const histories = {
-    stream: traffic.addHistory(STREAM, { writes: "retried", reader: "follower", pollMs: LONG_POLL_MS }),
-    queue: traffic.addHistory(QUEUE, { writes: "retried", reader: "worker", pollMs: WORKER_POLL_MS }),
-  };
-  const writes = new Map<Target, PromiseWithResolvers<void>>();
+  const stream = traffic.addHistory("/python", { writes: "retried", reader: "follower", pollMs: LONG_POLL_MS });
+  const queue = traffic.addHistory("python-jobs", OF_JOBS);
+  await traffic.client.stream(stream.name).create();
+  await traffic.client.queue(queue.name).create();
+  await drive(traffic, [
+    ["stream", stream],
+    ["queue", queue],
+  ]);
+  readAgainAtTheEnd(traffic, stream);
+}
 
-  function onEvent(event: PythonEvent): void {
-    if (event.event === "delivered") histories[event.target].deliver(event.number, event.place);
-    else if (event.event === "written") writes.get(event.target)?.resolve();
-    else writes.get(event.target)?.reject(Object.assign(new Error(event.error), { isOutcomeUnknown: event.isOutcomeUnknown }));
-  }
+/** Appends to a topic, a group's member, and waits for results. */
+export async function pythonGroupAndResults(traffic: Traffic): Promise<void> {
+  const group = traffic.addHistory("/python-grouped", { writes: "retried", reader: "group", pollMs: LONG_POLL_MS, keyCount: KEY_COUNT });
+  const results = traffic.addHistory("python-results", OF_JOBS);
+  await traffic.client.topic(group.name).create({ partitions: PARTITION_COUNT });
+  await traffic.client.queue(results.name).create();
+  await drive(traffic, [
+    ["group", group],
+    ["results", results],
+  ]);
+  readAgainAtTheEnd(traffic, group);
+}
 
-  const program = new PythonProcess(
-    [...interpreter, join(import.meta.dir, "python_client.py"), traffic.entrance.url, STREAM, QUEUE],
-    onEvent,
-  );
-  traffic.inBackground("the Python client", async (signal) => {
-    signal.addEventListener("abort", () => program.child.kill("SIGKILL"));
-    const status = await program.ended;
-    for (const pending of writes.values()) pending.reject(new Error("the Python client has exited"));
-    return status;
+async function drive(traffic: Traffic, histories: readonly (readonly [PythonTarget, History])[]): Promise<void> {
+  const names = Object.fromEntries(histories.map(([target, history]) => [target, history.name]));
+  const client = await PythonClient.start({ ...traffic.entrance, names });
+  traffic.inBackground(`the Python client of ${Object.values(names).join(" and ")}`, (signal) => {
+    signal.addEventListener("abort", () => void client[Symbol.asyncDispose]());
+    return client.ended;
   });
-
-  async function write(target: Target, number: number): Promise<void> {
-    if (program.hasExited) throw new Error("the Python client has exited");
-    const outcome = Promise.withResolvers<void>();
-    writes.set(target, outcome);
-    await Promise.all([program.writeLine(`${target} ${number}`), outcome.promise]);
+  for (const [target, history] of histories) {
+    client.onDelivered(target, (number, place) => history.deliver(number, place));
+    traffic.repeat(() => history.write((number) => client.write(target, number)));
   }
-
-  for (const target of ["stream", "queue"] as const) traffic.repeat(() => histories[target].write((number) => write(target, number)));
-  readAgainAtTheEnd(traffic, histories.stream);
 }
