@@ -7,10 +7,7 @@ import { kafkaJars } from "../../../test/api/kafka/support/jars.ts";
 import { QUICK_START_FLAGS } from "../../../test/api/kafka/support/java.ts";
 import { installPythonDriver } from "../../../test/e2e/interop/clients/install.ts";
 import { runProgram } from "../../../test/e2e/kafka/clients/drivers.ts";
-import type { MeasuredClient } from "./probe.ts";
-
-/** A job whose lease was granted in a lost response waits until that lease expires. */
-const DELIVERY_MS_MAX = 90_000;
+import { awaitDeliveries, type MeasuredClient } from "./probe.ts";
 
 /** The clients stop when `stack` is disposed. */
 export async function startClients(pico: PicoClient, bootstrap: string, stack: AsyncDisposableStack): Promise<MeasuredClient[]> {
@@ -49,30 +46,14 @@ export async function startClients(pico: PicoClient, bootstrap: string, stack: A
 async function startJobs(pico: PicoClient, stack: AsyncDisposableStack): Promise<MeasuredClient> {
   const queue = pico.queue<number>("jobs");
   await queue.create();
-  const handled = new Set<number>();
-  let onHandled = (_id: number): void => {};
-  const handle = (id: number): void => {
-    if (!handled.has(id)) onHandled(id);
-    handled.add(id);
-  };
+  const client = awaitDeliveries("job, from send to handler", (id) => queue.send(id));
   const stopping = new AbortController();
-  const worker = queue.work((message) => handle(message.json()), { signal: stopping.signal, onError: () => {} });
+  const worker = queue.work((message) => client.deliver(message.json()), { signal: stopping.signal, onError: () => {} });
   stack.defer(() => {
     stopping.abort();
     return worker;
   });
-  return {
-    name: "job, from send to handler",
-    send: (id) => queue.send(id),
-    onDelivered(listener) {
-      onHandled = listener;
-    },
-    async storedIds(expected) {
-      const endMs = performance.now() + DELIVERY_MS_MAX;
-      while (performance.now() < endMs && !expected.every((id) => handled.has(id))) await Bun.sleep(100);
-      return handled;
-    },
-  };
+  return client;
 }
 
 /** Each record of the stream starts with its id. */

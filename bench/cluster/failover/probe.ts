@@ -4,6 +4,9 @@ import { eventually } from "../../../test/support/eventually.ts";
 const SEND_PAUSE_MS = 50;
 /** More than one, because a client can stall again after its first success. */
 const FLOWING_COUNT = 3;
+const PROGRESS_MS_MAX = 120_000;
+/** A job whose lease was granted in a lost response waits until that lease expires. */
+const DELIVERY_MS_MAX = 90_000;
 
 export interface MeasuredClient {
   readonly name: string;
@@ -15,6 +18,28 @@ export interface MeasuredClient {
   reset?(): Promise<unknown>;
   /** Returns the ids that have arrived. It may wait for `expected`. */
   storedIds(expected: readonly number[]): Promise<ReadonlySet<number>>;
+}
+
+/** Returns a client whose record completes when its reader or handler first passes it to `deliver`. */
+export function awaitDeliveries(name: string, send: MeasuredClient["send"]): MeasuredClient & { readonly deliver: (id: number) => void } {
+  const delivered = new Set<number>();
+  let onFirstDelivery = (_id: number): void => {};
+  return {
+    name,
+    send,
+    deliver(id) {
+      if (!delivered.has(id)) onFirstDelivery(id);
+      delivered.add(id);
+    },
+    onDelivered(listener) {
+      onFirstDelivery = listener;
+    },
+    async storedIds(expected) {
+      const endMs = performance.now() + DELIVERY_MS_MAX;
+      while (performance.now() < endMs && !expected.every((id) => delivered.has(id))) await Bun.sleep(100);
+      return delivered;
+    },
+  };
 }
 
 interface Completion {
@@ -99,4 +124,15 @@ export class Probe {
     if (!this.#printedErrors.has(kind)) console.log(`${this.name} failed: ${message}`);
     this.#printedErrors.add(kind);
   }
+}
+
+/** Runs the clients until each of them makes progress. */
+export async function exercise(probes: readonly Probe[]): Promise<void> {
+  const startedMs = performance.now();
+  const run = async (probe: Probe): Promise<void> => {
+    probe.start();
+    await probe.untilFlowing(startedMs, PROGRESS_MS_MAX);
+    await probe.stop();
+  };
+  await Promise.all(probes.map(run));
 }

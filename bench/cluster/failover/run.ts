@@ -27,7 +27,7 @@ import { median, percentile, sum } from "../../lib/statistics.ts";
 import { Backlog } from "./backlog.ts";
 import { startClients } from "./clients.ts";
 import { assertOwnsAll, moveAllTo } from "./placement.ts";
-import { Probe } from "./probe.ts";
+import { exercise, Probe } from "./probe.ts";
 
 const SCENARIOS = ["light", "backlog", "restart"] as const;
 type Scenario = (typeof SCENARIOS)[number];
@@ -145,17 +145,6 @@ async function killOnce(scenario: Scenario, { cluster, probes, backlog }: Stage)
   if (scenario !== "restart") cluster.spawn(VICTIM);
   await cluster.node(VICTIM).process.ready(WAIT_MS_MAX);
   return { pauses, walSegments, fencedMs: fencedAtMs - killedAtMs, endedMs: (recoveredAtMs ?? Number.NaN) - killedAtMs };
-}
-
-/** Runs the clients until each of them makes progress. */
-async function exercise(probes: readonly Probe[]): Promise<void> {
-  const startedMs = performance.now();
-  const run = async (probe: Probe): Promise<void> => {
-    probe.start();
-    await probe.untilFlowing(startedMs, WAIT_MS_MAX);
-    await probe.stop();
-  };
-  await Promise.all(probes.map(run));
 }
 
 /** Its times are the database's, which has this machine's clock. */
