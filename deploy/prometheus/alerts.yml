@@ -332,6 +332,16 @@ groups:
           remedy: The node's log names the table and the cause. Check that it may read and delete in the location of --files.
           runbook: docs/operate/recovery/storage-alerts.md#picotableupkeepfailing
 
+      # Every node reports the whole cluster's columns. A series exists only while its column needs attention.
+      - alert: PicoColumnLosesValues
+        expr: max by (stream, column) (max_over_time(pico_column_misfits{job="picomq"}[5m]))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Values of {{ $labels.stream }} have become null, because they did not fit the column {{ $labels.column }}."
+          remedy: pico topic describe says what did not fit, and has the command that widens the column. Otherwise correct the producer.
+          runbook: docs/operate/recovery/storage-alerts.md#picocolumnlosesvalues
+
       - alert: PicoTransactionsStuck
         expr: pico_transactions_overdue{job="picomq"} > 0
         for: 5m

@@ -5,8 +5,8 @@ export interface ColumnNote {
   /** The column's name, or null for the kind `bodies`, which concerns all columns. */
   readonly column: string | null;
   /**
-   * `misfits` means that values did not fit the column, `bodies` that bodies could not be read as JSON objects, `timeUnit` that the
-   * column has read numbers as times, and `text` that a column of numbers has been widened to `string`.
+   * `misfits` means that values did not fit the column, `bodies` that bodies are payloads or could not be read as JSON objects,
+   * `timeUnit` that the column has read numbers as times, and `text` that a column of numbers has been widened to `string`.
    */
   readonly kind: "misfits" | "bodies" | "timeUnit" | "text";
   readonly message: string;

@@ -620,6 +620,20 @@ tests:
           - { labels: '{alertname="PicoOutboxBehind"}', value: 1 }
           - { labels: '{alertname="PicoOutboxRowsFailed"}', value: 1 }
 
+  - name: a column loses values while both nodes restart, and is then widened
+    interval: 1m
+    input_series:
+      - { series: 'pico_column_misfits{job="picomq", instance="a", stream="/orders", column="price"}', values: 1200x10 stale _ 1200x10 stale }
+      - { series: 'pico_column_misfits{job="picomq", instance="b", stream="/orders", column="price"}', values: 1200x10 stale _ 1200x10 stale }
+    promql_expr_test:
+      - expr: count by (alertname, stream, column) (ALERTS{alertstate="firing", alertname="PicoColumnLosesValues"})
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="PicoColumnLosesValues", stream="/orders", column="price"}', value: 1 }
+      - expr: ALERTS{alertname="PicoColumnLosesValues"}
+        eval_time: 30m
+        exp_samples: []
+
   - name: background work is stuck
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@ import { makeJobTotals } from "./job-totals.js";
 import { makeLargestStreams } from "./largest-streams.js";
 import { makeLoops } from "./loops.js";
 import { makeMemoryNotice } from "./memory-notice.js";
+import { makeMisfits } from "./misfits.js";
 import { makeOutbox } from "./outbox.js";
 import { makeRecentActs } from "./recent-acts.js";
 import { makeSubscriptions } from "./subscriptions.js";
@@ -52,6 +53,7 @@ export function showOverview(root, _route, { feed, signal }) {
     errors: makeErrors(allClear),
     thisNode: makeThisNode(),
     subscriptions: makeSubscriptions(),
+    misfits: makeMisfits(),
     transactions: makeTransactions(signal),
     memory: makeMemoryNotice(signal),
     outbox: makeOutbox(signal),
@@ -80,7 +82,17 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];
   const head = element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline);
-  root.append(head, denied, warnings.alert, tables.memory.alert, loops.alert, subscriptions.alert, outbox.alert, ...sections);
+  root.append(
+    head,
+    denied,
+    warnings.alert,
+    tables.memory.alert,
+    loops.alert,
+    subscriptions.alert,
+    tables.misfits.alert,
+    outbox.alert,
+    ...sections,
+  );
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);

@@ -138,6 +138,11 @@ describeInBrowser("files", () => {
       await page.getByRole("link", { name: "Records", exact: true }).click();
       await page.getByText("Values did not fit the typed column price").getByRole("link").click();
       await notes.getByRole("button", { name: "Copy" }).waitFor();
+
+      await page.goto(`${dashboard.adminUrl}/#/`);
+      const warning = page.locator(".misfits-alert li", { hasText: "the column price (long) is null" });
+      await warning.getByRole("link", { name: "/clicks" }).click();
+      await notes.getByRole("button", { name: "Copy" }).waitFor();
       expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
     },
     TEST_MS_MAX,

@@ -77,18 +77,18 @@ test.each(["iceberg", "parquet"] as const)("with %s, other misfits are described
   );
 });
 
-test.each([
-  ["iceberg", " --backfill"],
-  ["parquet", ""],
-] as const)("with %s, strings in a timestamp column get no command, but advice for times without a zone", async (format, backfillFlag) => {
-  using stage = await startTableStage({ format });
-  await stage.setColumns("at:timestamp");
-  await stage.append({ at: 0 }, { at: "2030-01-31T12:00:00" });
-  await stage.flush();
-  const problem = "the column at (timestamp) is null for values that did not fit it (numbers and strings)";
-  const advice = `for times without a zone, add a second column with --columns at_2=at:timestamp_ntz${backfillFlag}`;
-  expect(await notesOf(stage)).toMatchObject([{ message: `${problem}; ${BODIES_KEPT}; ${advice}`, remedies: [] }]);
-});
+test.each(["iceberg", "parquet"] as const)(
+  "with %s, strings in a timestamp column get no command, but advice for times without a zone",
+  async (format) => {
+    using stage = await startTableStage({ format });
+    await stage.setColumns("at:timestamp");
+    await stage.append({ at: 0 }, { at: "2030-01-31T12:00:00" });
+    await stage.flush();
+    const problem = "the column at (timestamp) is null for values that did not fit it (numbers and strings)";
+    const advice = `for times without a zone, add a second column with --columns at_2=at:timestamp_ntz`;
+    expect(await notesOf(stage)).toMatchObject([{ message: `${problem}; ${BODIES_KEPT}; ${advice}`, remedies: [] }]);
+  },
+);
 
 test("a background export logs a column's misfits once, also after a restart, and the remedy follows later files", async () => {
   const { log, lines } = noted();

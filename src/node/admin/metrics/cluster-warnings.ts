@@ -1,6 +1,7 @@
 /** Collects the recent warnings, and what is failing now, from all nodes. */
 import { matchesAllStartingWith, type TextMatcher } from "../../../domain/auth/matcher.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { findRecentMisfits } from "../../../services/export/notes/recent-misfits.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { Activity } from "../schemas/activity.ts";
@@ -40,6 +41,7 @@ export class ClusterWarnings {
     return {
       nodes: replies.flatMap(({ nodeId, part }) => (part === null ? [] : [{ nodeId, ...part }])),
       silentNodes: replies.filter(({ part }) => part === null).map(({ nodeId }) => nodeId),
+      misfits: findRecentMisfits(this.core.metadata.view, this.core.metadata.databaseNowMs()),
     };
   }
 

@@ -12,6 +12,7 @@ import type { PostgresConfig } from "../../../io/sql/postgres/config.ts";
 import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { TopicView } from "../../../metadata/state/view.ts";
+import { findRecentMisfits, LISTED_MISFITS_MAX } from "../../../services/export/notes/recent-misfits.ts";
 import { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { Activity } from "../schemas/activity.ts";
@@ -179,6 +180,7 @@ function coreStats(core: NodeCore): CoreStats {
     topics: topicCounts(metadata.view.topics),
     files: core.exporter.stats,
     tables: core.tableCommitter.stats,
+    recentMisfits: () => findRecentMisfits(metadata.view, metadata.databaseNowMs()).slice(0, LISTED_MISFITS_MAX),
     subscriptions: core.subscriptions.stats,
     payloads: core.payloads.stats,
     payloadSweeps: sweeper.stats,

@@ -1,7 +1,7 @@
 /**
  * The table of a node's metrics, which `docs/reference/metrics.md` explains. Names follow the Prometheus conventions: base units,
  * `_total` for counters, and the standard `process_` names. Label values come from fixed sets or a bounded number of
- * groups and queues, so the size of a scrape does not depend on the streams.
+ * groups, queues and columns, so the size of a scrape does not depend on the streams.
  */
 
 import { ERROR_CODES, type RequestStats, STATUS_CLASSES } from "../../../api/http/server/request-stats.ts";
@@ -299,6 +299,14 @@ const FILES: readonly MetricDefinition[] = [
   coreCounter("pico_exported_file_bytes_total", "Bytes in the files that this node exported", ({ files }) => files.fileBytes),
   coreCounter("pico_export_failures_total", "Failed attempts to export a file", ({ files }) => files.failureCount),
   coreCounter("pico_export_misfits_total", "Values that did not fit their typed columns", ({ files }) => files.misfitCount),
+  labelled(
+    "gauge",
+    "pico_column_misfits",
+    "Values that are null because they did not fit, for each typed column in the cluster that has met one within a day",
+    ["stream", "column"],
+    ({ core }) =>
+      (core?.recentMisfits() ?? []).map(({ stream, column, count }) => ({ labels: { stream, column: column ?? "*" }, value: count })),
+  ),
   coreCounter("pico_table_commits_total", "Versions of Iceberg tables that this node committed", ({ tables }) => tables.commitCount),
   coreCounter("pico_table_merged_files_total", "Small files of tables that this node merged", ({ tables }) => tables.mergedFileCount),
   coreCounter("pico_table_failures_total", "Failed commits, merges and deletions in tables", ({ tables }) => tables.failureCount),

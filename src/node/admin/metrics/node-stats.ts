@@ -17,6 +17,7 @@ import type { MetadataStats } from "../../../metadata/metadata-log.ts";
 import type { ObjectStats } from "../../../metadata/state/view.ts";
 import type { ErasureStats } from "../../../services/erasure/eraser.ts";
 import type { ExportStats } from "../../../services/export/exporter.ts";
+import type { RecentMisfits } from "../../../services/export/notes/recent-misfits.ts";
 import type { TableStats } from "../../../services/export/table-committer.ts";
 import type { BalanceStats } from "../../../services/ownership/balance/balancer.ts";
 import type { PayloadStats } from "../../../services/payloads/payloads.ts";
@@ -68,6 +69,8 @@ export interface CoreStats {
   readonly subscriptions: SubscriptionStats;
   readonly files: ExportStats;
   readonly tables: TableStats;
+  /** Of the whole cluster. It is a function because it visits every exported stream, and only a scrape needs it. */
+  readonly recentMisfits: () => readonly RecentMisfits[];
   readonly payloads: PayloadStats;
   readonly payloadSweeps: SweepStats;
   readonly erasures: ErasureStats;

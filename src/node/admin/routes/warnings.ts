@@ -18,6 +18,16 @@ const EXAMPLE: Warnings = {
     },
   ],
   silentNodes: [2],
+  misfits: [
+    {
+      stream: "/shop/orders",
+      column: "price",
+      count: 1200,
+      lastAtMs: 1_760_000_002_000,
+      message:
+        "the column price (long) is null for values that did not fit it (numbers); their rows still have the whole body, in the column value",
+    },
+  ],
   isLimited: false,
 };
 
@@ -27,7 +37,8 @@ export function warningRoutes(source: AdminService) {
     response: { 200: response(WarningsResponse, "The warnings of each node", EXAMPLE), 503: unavailable("This node is starting") },
     detail: {
       summary: "List the warnings of all nodes",
-      description: "Each node reports the latest warnings in its log, and its failing subscriptions and background loops.",
+      description:
+        "Each node reports the latest warnings in its log, and its failing subscriptions and background loops. The typed columns that have lost values are listed once for the cluster.",
     },
   });
 }

@@ -5,6 +5,7 @@ import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic
 import { ACT_TARGETS } from "../../../services/audit/acts.ts";
 import type { AuditEntry } from "../../../services/audit/entry.ts";
 import { type Grant, mayViewConsumers, mayViewConsumersUnder } from "../../../services/auth/grant.ts";
+import { LISTED_MISFITS_MAX } from "../../../services/export/notes/recent-misfits.ts";
 import type { GroupFilter } from "../../../services/groups/core/group-service.ts";
 import { mayViewWholeGroup } from "../../../services/groups/group-access.ts";
 import { sourceOfQueue } from "../../../services/queues/definitions/directory.ts";
@@ -110,9 +111,10 @@ export function confineActivity(activity: Activity, own: Pick<Activity, "subscri
 
 /** The nodes have already left out the subscriptions of others. */
 export function confineWarnings(grant: Grant | null, warnings: Omit<Warnings, "isLimited">): Warnings {
-  if (grant?.isConfined !== true) return { ...warnings, isLimited: false };
+  const misfits = warnings.misfits.filter(({ stream }) => grant?.isConfined !== true || grant.covers(stream)).slice(0, LISTED_MISFITS_MAX);
+  if (grant?.isConfined !== true) return { ...warnings, misfits, isLimited: false };
   const nodes = warnings.nodes.map((node) => ({ ...node, errors: [], failingLoops: node.failingLoops.map(hideLastError) }));
-  return { ...warnings, nodes, isLimited: true };
+  return { ...warnings, nodes, misfits, isLimited: true };
 }
 
 /** Returns the streams under which the token may view subscriptions, in a form that can be sent to another node. */

@@ -60,7 +60,7 @@ export class ColumnExtractor {
     this.#fieldSlots = this.#slots.filter(({ column }) => !isTypePath(column.path));
   }
 
-  /** For all records so far. A body that is not a JSON object fits no column. An absent, null or blank field is no misfit. */
+  /** For all records so far. A payload, or a body that is not a JSON object, fits no column. An absent, null or blank field is no misfit. */
   get misfits(): Misfits[] {
     return this.#slots.flatMap(({ column, misfitCount: count }) => (count === 0 ? [] : [{ columnId: column.id, count }]));
   }
@@ -73,7 +73,11 @@ export class ColumnExtractor {
   /** Returns the record's value for each column. The next call overwrites them. */
   valuesOf({ timestampMs, body, payload, decodedBody, bodyWithTypes, typedValues }: ExtractedRecord): readonly (ColumnValue | null)[] {
     if (this.#slots.length === 0) return this.#values;
-    const hasBody = body !== null && payload === undefined;
+    if (payload !== undefined) {
+      for (const slot of this.#slots) countMisfit(slot, ["payload"]);
+      return this.#values.fill(null);
+    }
+    const hasBody = body !== null;
     if (decodedBody === undefined) {
       this.#takeValues(this.#slots, timestampMs, hasBody, body, typedValues);
       return this.#values;

@@ -10,6 +10,7 @@
  * | `nested` | an object or an array that did not fit |
  * | `other` | any other misfit in a JSON object, such as a boolean, or a value at which the column's path ends early |
  * | `body` | a body that could not be read as a JSON object |
+ * | `payload` | a record that refers to a payload, whose content is not exported |
  * | `unit-s`, `unit-ms`, `unit-us`, `unit-ns` | a number that it has read as a time in this unit |
  */
 
@@ -21,7 +22,7 @@ import { isBareNumber } from "../../values/column-values.ts";
 
 export type TimeUnit = (typeof EPOCH_UNITS)[number]["name"];
 export type DigitKind = "whole" | "scale";
-export type Mark = `${DigitKind}-${number}` | "quoted" | "text" | "nested" | "other" | "body" | `unit-${TimeUnit}`;
+export type Mark = `${DigitKind}-${number}` | "quoted" | "text" | "nested" | "other" | "body" | "payload" | `unit-${TimeUnit}`;
 
 export interface ColumnMarks {
   readonly columnId: number;

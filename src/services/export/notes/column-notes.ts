@@ -51,6 +51,12 @@ export function bodiesNote(exported: ExportedColumns): ColumnNote {
   return { column: null, kind: "bodies", message, remedies: [] };
 }
 
+export function payloadsNote({ prefixed }: ExportedColumns): ColumnNote {
+  const key = exportedName("payload_key", prefixed);
+  const message = `all typed columns are null for records that refer to a payload, because their rows have only its ${key}, and not its content`;
+  return { column: null, kind: "bodies", message, remedies: [] };
+}
+
 /** Returns null if the marks show no misfit of the column's own, or if the user has added the remedy as a second column. */
 export function misfitNote(exported: ExportedColumns, column: TypedColumn, marks: readonly Mark[]): ColumnNote | null {
   const misfits = MISFIT_NAMES.filter(([mark]) => marks.includes(mark)).map(([, name]) => name);
@@ -101,7 +107,7 @@ function adviseOnOtherTimes(exported: ExportedColumns, column: TypedColumn): str
   const other = OTHER_TIMES[column.type];
   if (other === undefined || exported.isDeleted || hasSecondColumn(exported, column, other.type)) return "";
   const second = { ...column, name: unusedColumnName(column.name, exported.columns), type: other.type };
-  return `; for ${other.description}, add a second column with ${columnsFlag(second)}${exported.isTable ? " --backfill" : ""}`;
+  return `; for ${other.description}, add a second column with ${columnsFlag(second)}`;
 }
 
 /**

@@ -3,6 +3,8 @@
  *
  * Each mark is an option of its own, `column:{column id}:{mark}`, with the value true. So the owners of several partitions can add theirs
  * at the same time. A column gets a new id with its new type, and so starts without marks.
+ *
+ * The option `column-misfit-at:{column id}` has the database time at which the column last met a misfit, to within an hour.
  */
 
 import type { Logger } from "../../../lib/telemetry/log.ts";
@@ -14,9 +16,12 @@ import { isRunning, type StoredColumn, widenedColumnsOf } from "../../../metadat
 import type { View } from "../../../metadata/state/view.ts";
 import type { ColumnNote } from "../../../wire/files-status.ts";
 import { type ColumnMarks, essentialMarks, type Mark } from "../formats/column-marks.ts";
-import { bodiesNote, type ExportedColumns, misfitNote, textNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
+import { bodiesNote, type ExportedColumns, misfitNote, payloadsNote, textNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
 
 const OPTION_PREFIX = "column:";
+const TIME_OPTION_PREFIX = "column-misfit-at:";
+/** A steady flow of misfits costs one command in this time. */
+const MISFIT_TIME_STEP_MS = 3_600_000;
 
 interface Scope extends ExportedColumns {
   readonly columns: readonly StoredColumn[];
@@ -29,10 +34,11 @@ interface MarkChange {
   readonly column: StoredColumn;
   readonly before: readonly Mark[];
   readonly after: readonly Mark[];
+  readonly hasNewMisfits: boolean;
 }
 
 interface MarkRecorderDeps {
-  readonly metadata: Pick<Metadata, "view" | "propose">;
+  readonly metadata: Pick<Metadata, "view" | "propose" | "databaseNowMs">;
   readonly log: Logger;
 }
 
@@ -47,9 +53,17 @@ export function columnNotesOf(view: View, scopeId: number): ColumnNote[] {
     if (hasUnmarkedMisfits(column, marks)) return [unmarkedMisfitNote(scope, column), timeUnitNote(column, marks)];
     return [mayHaveMisfits(column) ? misfitNote(scope, column, marks) : null, timeUnitNote(column, marks)];
   });
-  const hasUnreadBodies = scope.columns.some((column) => mayHaveMisfits(column) && marksIn(scope.options, column.id).includes("body"));
+  const hasMet = (mark: Mark): boolean =>
+    scope.columns.some((column) => mayHaveMisfits(column) && marksIn(scope.options, column.id).includes(mark));
   const textNotes = scope.columns.filter(({ id, type }) => type === "string" && scope.wideningIds.includes(id)).map(textNote);
-  return [...notes, ...textNotes, hasUnreadBodies ? bodiesNote(scope) : null].filter((note) => note !== null);
+  const bodyNotes = [hasMet("body") ? bodiesNote(scope) : null, hasMet("payload") ? payloadsNote(scope) : null];
+  return [...notes, ...textNotes, ...bodyNotes].filter((note) => note !== null);
+}
+
+/** Returns null if the column has met no misfit since it got its type, or only under a release that kept no time. */
+export function lastMisfitAtMs(options: StreamOptions, columnId: number): number | null {
+  const atMs = options[timeOptionOf(columnId)];
+  return typeof atMs === "number" ? atMs : null;
 }
 
 export class MarkRecorder {
@@ -76,15 +90,18 @@ export class MarkRecorder {
     const columns = scope.columns.map((column): MarkChange => {
       const before = marksIn(scope.options, column.id);
       const added = found.flatMap(({ columnId, marks }) => (columnId === column.id ? marks : []));
-      // With only this mark, the column's earlier misfits would pass for such bodies too.
-      const kept = hasUnmarkedMisfits(column, before) ? added.filter((mark) => mark !== "body") : added;
-      return { column, before, after: essentialMarks([...before, ...kept]) };
+      // With only these marks, the column's earlier misfits would pass for such bodies too.
+      const kept = hasUnmarkedMisfits(column, before) ? added.filter((mark) => !isBodyMark(mark)) : added;
+      return { column, before, after: essentialMarks([...before, ...kept]), hasNewMisfits: !added.every(isTimeMark) };
     });
     const wanted = new Set(columns.flatMap(({ column, after }) => after.map((mark) => optionOf(column.id, mark))));
     const missing = [...wanted].filter((name) => scope.options[name] === undefined);
-    if (missing.length === 0) return;
-    const outdated = Object.keys(scope.options).filter((name) => name.startsWith(OPTION_PREFIX) && !wanted.has(name));
-    const options = Object.fromEntries([...outdated.map((name) => [name, null]), ...missing.map((name) => [name, true])]);
+    const times = newMisfitTimes(scope.options, columns, Math.floor(metadata.databaseNowMs()));
+    if (missing.length === 0 && times.length === 0) return;
+    for (const { id } of scope.columns) wanted.add(timeOptionOf(id));
+    const isOwn = (name: string): boolean => name.startsWith(OPTION_PREFIX) || name.startsWith(TIME_OPTION_PREFIX);
+    const outdated = Object.keys(scope.options).filter((name) => isOwn(name) && !wanted.has(name));
+    const options = Object.fromEntries([...outdated.map((name) => [name, null]), ...missing.map((name) => [name, true]), ...times]);
     // A deleted stream has no options to change, so each file of its final export may log the same note.
     if (!scope.isDeleted) await metadata.propose({ type: "set_options", scopeId, options, retention: {} }).outcome;
     this.#logNewNotes(scope, columns);
@@ -93,9 +110,10 @@ export class MarkRecorder {
   /** Logs each note once, and a column's misfits once more if they get a command only later. */
   #logNewNotes(scope: Scope, changes: readonly MarkChange[]): void {
     const { log } = this.deps;
-    if (changes.some(({ after }) => after.includes("body")) && !changes.some(({ before }) => before.includes("body"))) {
-      log.warn("failed to read bodies for typed columns", logFieldsOf(scope.name, bodiesNote(scope)));
-    }
+    const isNew = (mark: Mark): boolean =>
+      changes.some(({ after }) => after.includes(mark)) && !changes.some(({ before }) => before.includes(mark));
+    if (isNew("body")) log.warn("failed to read bodies for typed columns", logFieldsOf(scope.name, bodiesNote(scope)));
+    if (isNew("payload")) log.warn("typed columns do not read payloads", logFieldsOf(scope.name, payloadsNote(scope)));
     for (const { column, before, after } of changes) {
       const earlier = misfitNote(scope, column, before);
       const misfits = misfitNote(scope, column, after);
@@ -130,6 +148,16 @@ function hasUnmarkedMisfits({ misfitCount }: StoredColumn, marks: readonly Mark[
   return misfitCount > 0 && marks.every(isTimeMark);
 }
 
+/** Returns the options for the columns that have met misfits, unless their stored times are recent enough. */
+function newMisfitTimes(options: StreamOptions, changes: readonly MarkChange[], nowMs: number): [name: string, atMs: number][] {
+  const isOutdated = (columnId: number): boolean => nowMs - (lastMisfitAtMs(options, columnId) ?? 0) >= MISFIT_TIME_STEP_MS;
+  return changes.flatMap(({ column: { id }, hasNewMisfits }) => (hasNewMisfits && isOutdated(id) ? [[timeOptionOf(id), nowMs]] : []));
+}
+
+function timeOptionOf(columnId: number): string {
+  return `${TIME_OPTION_PREFIX}${columnId}`;
+}
+
 function optionOf(columnId: number, mark: Mark | ""): string {
   return `${OPTION_PREFIX}${columnId}:${mark}`;
 }
@@ -137,6 +165,10 @@ function optionOf(columnId: number, mark: Mark | ""): string {
 function marksIn(options: StreamOptions, columnId: number): Mark[] {
   const prefix = optionOf(columnId, "");
   return Object.keys(options).flatMap((name) => (name.startsWith(prefix) ? [name.slice(prefix.length) as Mark] : []));
+}
+
+function isBodyMark(mark: Mark): boolean {
+  return mark === "body" || mark === "payload";
 }
 
 function isTimeMark(mark: Mark): boolean {

@@ -1,5 +1,6 @@
 /** The admin API counts only its own streams for a token that is limited to some. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { PicoClient } from "../../../../src/client/index.ts";
 import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import type { NodeWarnings } from "../../../../src/node/admin/schemas/warnings.ts";
 import { AUTH, issue, ok, ROOT, startSecureCluster, statusOf } from "../../../services/auth/secure-cluster.ts";
@@ -87,5 +88,24 @@ test("another node also counts only the token's subscriptions", async () => {
     await eventually("the token is known", async () => (await statusOf(token, `${admin}/admin/identity`)) === 200);
     const { nodes } = await ok(token, `${admin}/admin/warnings`);
     expect(nodes.reduce((sum: number, each: NodeWarnings) => sum + each.subscriptions.count, 0)).toBe(1);
+  }
+});
+
+test("every node names the columns that have lost values, and a limited token gets only its own", async () => {
+  await using cluster = await startSecureCluster();
+  const { forwarding, redirecting } = cluster;
+  const token = await issue(forwarding, TEAM);
+  for (const name of ["/crm/orders", "/crm2/orders"]) {
+    await ok(ROOT, `${forwarding.pico}${name}`, { method: "PUT" });
+    await ok(ROOT, `${forwarding.pico}/_streams${name}`, { method: "PATCH", body: { files: "parquet", columns: "price:long" } });
+    const stream = new PicoClient({ url: forwarding.pico, token: ROOT }).stream(name);
+    await stream.append('{"price":19.99}');
+    await stream.flushFiles();
+  }
+  for (const { admin } of [forwarding, redirecting]) {
+    await eventually("both are listed", async () => (await ok(ROOT, `${admin}/admin/warnings`)).misfits.length === 2);
+    expect((await ok(token, `${admin}/admin/warnings`)).misfits).toMatchObject([{ stream: "/crm/orders", column: "price", count: 1 }]);
+    const metrics = await (await fetch(`${admin}/metrics`, { headers: { authorization: `Bearer ${ROOT}` } })).text();
+    expect(metrics).toContain('pico_column_misfits{stream="/crm2/orders",column="price"} 1');
   }
 });
