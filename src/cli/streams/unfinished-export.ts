@@ -35,7 +35,7 @@ export function describeUnfinishedExport(name: string, { error, lagRecords, back
     notes.push(`the export of ${name} was still waiting to write ${records}; it continues, and the node logs a warning if it gives up`);
   }
   if (backfill !== undefined) {
-    const problem = `${name} had an unfinished backfill, so new or changed columns may stay null in some rows of its table`;
+    const problem = `${name} had an unfinished backfill, so its table may lack the new or changed columns`;
     notes.push(`${problem}; take those fields from the bodies, which the table still has`);
   }
   return notes;

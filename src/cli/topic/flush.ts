@@ -16,7 +16,7 @@ import { printColumnNotes } from "./column-notes.ts";
 
 /** The server waits for almost a minute each time. */
 const FLUSH_ATTEMPTS_MAX = 10;
-const BACKFILL_NOTE = "a backfill is still running, so new and changed columns are null in the rows that it has not reached";
+const BACKFILL_NOTE = "a backfill is still running, so the rows that it has not reached have their earlier values";
 
 export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
   name: "flush",
@@ -24,7 +24,7 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
   description: [
     "For a stream or topic with --files. Returns once every acknowledged record is in a file, or in a snapshot of the table, and prints their directory.",
     "Fails with the cause if the export is failing, or if it has not caught up after about ten minutes. The export continues either way.",
-    "It says on stderr if values did not fit a typed column, and if a backfill is running, for which it does not wait.",
+    "It also waits for the backfill of a new or changed column, and says on stderr if values did not fit a typed column.",
   ],
   operands: [STREAM_OPERAND],
   flags: [defineCallFlag("--json", null, "print the location, the number of files and the lag as a JSON object", null)],

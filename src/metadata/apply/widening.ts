@@ -8,6 +8,7 @@
  */
 
 import type { Outcome } from "../commands/command.ts";
+import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isTableProgress } from "../state/file-export.ts";
 import { isRunning, isStaleFile, NO_WIDENING, type StoredColumn, widenedColumnsOf } from "../state/table-export.ts";
@@ -48,10 +49,10 @@ export function finishWidening(state: MetadataState, scopeId: number): void {
   if (scope?.widening?.pending.length && !isRunning(scope.backfill)) replaceNarrowColumns(state, scopeId);
 }
 
-/** Whether a new file of the table may lack a wider column, because it was begun before the latest backfill. */
-export function mayLackWiderColumn(view: View, scopeId: number, key: string): boolean {
+/** Whether a new file of the table may lack a new or a wider column, because it was begun before the latest backfill. */
+export function mayLackColumn(view: View, scopeId: number, key: string): boolean {
   const { widening, backfill } = tableExportOf(view, scopeId) ?? {};
-  return widening !== undefined && backfill !== undefined && isStaleFile(key, backfill);
+  return (widening !== undefined || supports(view, "filledColumns")) && backfill !== undefined && isStaleFile(key, backfill);
 }
 
 function startWidening(state: MetadataState, scopeId: number, wider: readonly StoredColumn[]): void {

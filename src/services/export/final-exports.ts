@@ -86,7 +86,7 @@ export class FinalExports {
     const scope = tableExportOf(metadata.view, scopeId);
     await Promise.all(entries.map((entry) => this.#end(entry)));
     if (scope === null || !isRunning(scope.backfill) || tableExportOf(metadata.view, scopeId) !== null) return;
-    const problem = "removed a stream with an unfinished backfill, so new or changed columns stay null in some rows of its table";
+    const problem = "removed a stream with an unfinished backfill, so its table lacks the new or changed columns";
     const fields = { stream: originalName(scope.name), rows: scope.backfill.remainingRecords ?? "unknown" };
     log.warn(`${problem}; take those fields from the bodies, which the table still has`, fields);
   }

@@ -36,8 +36,17 @@ test("a flush says that a backfill is still running", async () => {
   await pico("append /slow", { input: '{"total":19.99}\n' });
   await pico("topic flush /slow");
   using _stuck = spyOn(backfill, "backfillFiles").mockRejectedValue(new PicoError("storage_failed", "the store is slow"));
-  await pico("topic set /slow --columns total:decimal --backfill");
-  expect(await pico("topic flush /slow")).toContain("a backfill is still running, so new and changed columns are null in the rows");
+  await pico("topic set /slow --backfill");
+  expect(await pico("topic flush /slow")).toContain("a backfill is still running, so the rows that it has not reached have their earlier");
+});
+
+test("a new column starts a backfill, and says so, unless that is turned off", async () => {
+  await pico("create /added --files iceberg");
+  await pico("append /added", { input: '{"a":1,"b":2}\n' });
+  await pico("topic flush /added");
+  using _stuck = spyOn(backfill, "backfillFiles").mockRejectedValue(new PicoError("storage_failed", "the store is slow"));
+  expect(await pico("topic set /added --columns a:long --no-backfill")).toBe("");
+  expect(await pico("topic set /added --columns b:long")).toContain("once a backfill has filled them in all rows");
 });
 
 test("a flush names the unit of a time that was guessed before it, and leaves out bodies that are not JSON", async () => {
@@ -108,7 +117,7 @@ test.each([
   await pico(`append ${name}`, { input: `{"at":"${sampled}"}\n` });
   await pico(`topic set ${name} --files iceberg --columns auto`);
   await pico(`append ${name}`, { input: `{"at":"${later}"}\n{"at":"${later}"}\n` });
-  const flags = `--columns at_2=at:${type} --backfill`;
+  const flags = `--columns at_2=at:${type}`;
   const notes = await pico(`topic flush ${name}`);
   expect(notes).toEndWith(`; for times ${preposition} a zone, add a second column with ${flags}\n`);
 

@@ -84,9 +84,7 @@ test("a stray text makes no column of numbers a string, and a dropped column sta
   await append("/prices", '{"price":10,"gone":0.5}', '{"price":19.99}', '{"price":"n/a"}');
   const { output, errors } = await succeed("topic set /prices --columns auto --drop-columns gone --backfill");
   expect(output).toContain("columns=cost=price:decimal(38,9)\n");
-  expect(errors).toContain(
-    `column cost (decimal(38,9)) does not hold 1 value, such as "n/a"; pass --columns cost_2=price:string --backfill\n`,
-  );
+  expect(errors).toContain(`column cost (decimal(38,9)) does not hold 1 value, such as "n/a"; pass --columns cost_2=price:string\n`);
 });
 
 test("for plain files the remedy is a second column, which ends the note", async () => {

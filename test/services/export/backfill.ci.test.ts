@@ -82,7 +82,8 @@ test("a file that was begun before the backfill, and arrives after its end, is f
   stage.store.fault = { keys: /\/\d+-3-\w+\.parquet$/, when: "before" };
   await expect(stage.flush()).rejects.toThrow("access denied");
   await stage.setColumns("price:double", true);
-  await finish(stage);
+  await stage.clock.advance(5000);
+  expect((await stage.status())?.backfill).toEqual({ doneRecords: 3, remainingRecords: 0 });
   stage.store.fault = null;
   await stage.flush();
   await finish(stage);
@@ -259,7 +260,7 @@ test("a backfill commits as an overwrite, and a merge as a replace", async () =>
   await finish(stage);
   const { directory, pointer } = stage.table();
   const summaries = (await directory.readVersion(pointer.version)).snapshots.map(({ summary }) => summary);
-  const [merge, backfill] = summaries.filter(({ operation }) => operation !== "append");
+  const [merge, backfill] = summaries.filter((summary) => "deleted-data-files" in summary);
   expect(merge).toMatchObject({ operation: "replace", "deleted-data-files": "3", "added-data-files": "1" });
   expect(backfill).toMatchObject({
     operation: "overwrite",

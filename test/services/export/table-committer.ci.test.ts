@@ -102,7 +102,7 @@ test("a finished day becomes one file with the same rows, and its old files stay
   using stage = await startTableStage({ snapshotsMax: 3 });
   await stage.setColumns("n:long");
   for (let n = 0; n < 10; n++) {
-    if (n === 8) await stage.setColumns("n:long,late:boolean");
+    if (n === 8) await stage.setColumns("n:long,late:boolean", false);
     await stage.append({ n, late: true });
     await stage.flush();
   }

@@ -117,7 +117,7 @@ export async function startTableStage({
     },
     flush: () => stage.wait(stage.core.files.flush("/s", signal)),
     configure: (change: FilesChange) => settled(stage.core.files.configure("/s", change)),
-    setColumns: (columns: string, isBackfill = false) => settled(stage.core.files.setColumns("/s", readColumns(columns), isBackfill)),
+    setColumns: (columns: string, isBackfill?: boolean) => settled(stage.core.files.setColumns("/s", readColumns(columns), isBackfill)),
     setRetentionDays: (days: number | null) =>
       settled(stage.core.topics.setOptions("/s", { options: { tableRetentionDays: days }, retention: {} })),
     status: () => settled(stage.core.files.status("/s")),

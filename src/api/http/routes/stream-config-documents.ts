@@ -83,7 +83,10 @@ const FILES_PATCH_MEMBERS = {
   columns: t.Union([Columns, t.String(), t.Null()], {
     description: "Replaces the typed columns, given as a list or as in `page:string,user.id:long`; null drops them all",
   }),
-  backfill: t.Boolean({ description: "Lets a column change its type, and fills the typed columns of a table's rows in the background" }),
+  backfill: t.Boolean({
+    description:
+      "True lets a column change its type, and fills all typed columns of a table's rows in the background. By default, only a new column starts that. False leaves a new column null in the earlier rows",
+  }),
   filesStatus: t.Unknown({ description: "Ignored, so that a configuration can be sent back as it is" }),
 };
 

@@ -39,7 +39,8 @@ interface ConfigChange extends Omit<SettingsChange, "basics"> {
   readonly contentType: string | null;
   readonly partitions: number | null;
   readonly columns: readonly TypedColumn[] | null;
-  readonly isBackfill: boolean;
+  /** Undefined if the request does not say. */
+  readonly isBackfill: boolean | undefined;
 }
 
 /** The error for any other request under `/_streams`. */
@@ -248,8 +249,8 @@ async function readPatch(
     throw new PicoError("bad_request", "a stream's configuration has no ETag; leave out If-Match and If-None-Match", { what: "if-match" });
   }
   const values: Record<string, SettingValue> = {};
-  const { columns, backfill: isBackfill = false, ...fields } = await uncheckedBody();
-  if (typeof isBackfill !== "boolean") throw invalidMember("backfill", "true or false", isBackfill);
+  const { columns, backfill: isBackfill, ...fields } = await uncheckedBody();
+  if (isBackfill !== undefined && typeof isBackfill !== "boolean") throw invalidMember("backfill", "true or false", isBackfill);
   for (const [field, value] of Object.entries(fields)) {
     if (isEchoed(field, value, kafkaTopicOf(exchange, name))) continue;
     const setting = SETTINGS.find((known) => known.name === field);

@@ -8,6 +8,7 @@
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { TablePointer } from "../../../metadata/state/table-export.ts";
+import { publishedColumns } from "./published-columns.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import { encodeTableMetadata } from "./table-metadata.ts";
 import { keyOfUrl, metadataKey } from "./table-paths.ts";
@@ -51,7 +52,8 @@ export async function recreateVersion(directory: TableDirectory, version: number
   const later = await directory.readVersion(last);
   const snapshots = later.snapshots.filter((snapshot) => snapshot["sequence-number"] <= version);
   if (snapshots.length === 0) return;
-  const json = encodeTableMetadata({ ...later, snapshots, lastKey: null, filled: undefined }, directory.location, columns);
+  const table = { ...later, snapshots, lastKey: null, filled: undefined };
+  const json = encodeTableMetadata(table, directory.location, publishedColumns(columns, table));
   await directory.store.create(metadataKey(directory.key, version), utf8Encoder.encode(json));
 }
 

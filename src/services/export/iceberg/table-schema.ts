@@ -20,6 +20,8 @@ interface SchemaField<Name extends string = string> {
 export interface TableColumns extends ColumnSet {
   /** The standard columns that have the prefix. @default none */
   readonly prefixed?: readonly string[];
+  /** Some rows still wait for a backfill, so a column that the table lacks must wait too (`published-columns.ts`). @default false */
+  readonly isFilling?: boolean;
 }
 
 export const DAY_FIELD = { "source-id": 3, "field-id": 1000, name: "timestamp_day", transform: "day" } as const;

@@ -81,10 +81,11 @@ test("the command line proposes, adds and drops columns, and the catalog has the
   });
   await pico("topic flush /events");
   const { output } = await pico("topic set /events --columns when=at:timestamp --drop-columns page");
-  expect(output).toMatch(/\ncolumns=user.id:long,when=at:timestamp\n.*\nfiles-misfits=user_id:1\n/s);
+  expect(output).toContain("\ncolumns=user.id:long,when=at:timestamp\n");
   expect((await pico("topic set /events --columns user.id:string")).errors).toContain("has the type long, which cannot change");
   expect((await pico("topic set /events --drop-columns page")).errors).toContain("the typed columns are: user_id, when");
   await pico("topic flush /events");
+  expect((await pico("topic describe /events")).output).toContain("\nfiles-misfits=user_id:1,when:1\n");
   const { metadata } = await request("namespaces/default/tables/events");
   expect(metadata.schemas.at(-1).fields.slice(-2)).toMatchObject([{ name: "user_id" }, { name: "when", type: "timestamptz" }]);
   expect(metadata.snapshots.at(-1).summary["total-records"]).toBe("2");

@@ -113,7 +113,7 @@ describeOnMinio("with a token, after a kill", (minio) => {
     const topic = topicAt(node.url);
     await topic.flushFiles();
     const [addedFrom, addedAtMs] = [count, Date.now()];
-    await topic.updateSettings({ columns: readColumns(ADDED_COLUMNS) });
+    await topic.updateSettings({ columns: readColumns(ADDED_COLUMNS), backfill: false });
     await topic.flushFiles();
     await append(node.url);
     await topic.flushFiles();

@@ -76,14 +76,14 @@ test("in a new table, fields keep their names beside the standard columns", asyn
   await expectTable("default.fresh", "pico_seq", ["0"], "pico_timestamp > '2020-01-01T00:00:00+00:00'");
 });
 
-test("the queries of a table that has rows keep their meaning after auto", async () => {
+test("the queries of a table that has rows keep their meaning after auto, which fills those rows too", async () => {
   await succeed("create /late --content-type application/json --files iceberg");
   await append("/late", EVENT);
   await flush("/late");
   await succeed("topic set /late --columns auto");
   await append("/late", EVENT);
   await flush("/late");
-  const rows = [`0 k ${EVENT} None`, `1 k ${EVENT} 1.5`];
+  const rows = [`0 k ${EVENT} 1.5`, `1 k ${EVENT} 1.5`];
   await expectTable("default.late", "seq,key,value,body_value", rows, "timestamp > '2020-01-01T00:00:00+00:00'");
 });
 

@@ -21,7 +21,7 @@ test.each([...READERS])("%s reads a table before, at and after the merge of a da
   };
   await stage.setColumns(COLUMNS);
   await addFiles(10);
-  await stage.setColumns(ADDED_COLUMNS);
+  await stage.setColumns(ADDED_COLUMNS, false);
   const [addedFrom, addedAtMs] = [count, stage.clock.nowMs()];
   const check = async (): Promise<void> => {
     await stage.store.save();

@@ -22,6 +22,8 @@ const IN_SECONDS = { stepMs: 1000, limitMs: 300_000 };
 
 /** Starts a rewrite of 12 MiB, which is three row groups, and holds it at the read of its first file. */
 async function startHeldRewrite(stage: Stage, kind: string): Promise<{ release(): void }> {
+  // A flush would wait for the backfill of a new column.
+  if (kind === "backfill") await stage.setColumns("n:long");
   for (const count of kind === "merge" ? [OLD_RECORD_COUNT / 2, OLD_RECORD_COUNT / 2] : [OLD_RECORD_COUNT]) {
     await appendLarge(stage, count);
     await stage.flush();
