@@ -7,6 +7,8 @@ export const CLUSTER_HEADER = "pico-cluster";
 /** The version that a client without a list sends. */
 export const NO_NODES = "none";
 
+export const READY_PATH = "/_sys/ready";
+
 const ISOLATED = "isolated";
 
 export interface NodeList {

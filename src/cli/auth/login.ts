@@ -3,7 +3,7 @@ import { parseToken } from "../../domain/auth/token-format.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { isProfileTarget } from "../connection/credential.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
-import { parseEndpoint } from "../framework/flag-values.ts";
+import { parseEndpoints } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { promptSecret } from "../framework/secret-prompt.ts";
@@ -64,7 +64,7 @@ export const AUTH_LOGOUT_COMMAND: CommandDefinition = {
 function checkEndpoint({ values, self }: CommandCall, profile: NamedProfile): void {
   const given = values.text("--endpoint");
   if (given === null) return;
-  const endpoint = parseEndpoint(given);
+  const endpoint = parseEndpoints(given);
   const command = `pico config set NAME --endpoint ${shellQuote(endpoint)}`;
   if (!isProfileTarget(profile, { listener: "stream", endpoint })) {
     const remedy = `create a profile with ${command}, then log in with --profile NAME`;

@@ -40,8 +40,8 @@ export class BenchStream implements LoadTarget {
   readonly #deps: BenchStreamDeps;
   readonly #transport: Transport;
   readonly #path: string;
-  /** The node that the last redirect led to. */
-  #address: string;
+  /** The node that the last request went to. */
+  #address: string | undefined;
   #producer: RecordProducer | null = null;
   #isCreated = false;
   #sentRecords = 0;
@@ -60,7 +60,6 @@ export class BenchStream implements LoadTarget {
       { ...options, retry: { attemptsMax: 1 } },
       client.protocol === "pico" ? picoError : durableStreamsError,
     );
-    this.#address = this.#transport.base;
   }
 
   /** Whether the server reported that this run created the stream. It can be true although `create` failed. */
@@ -146,7 +145,7 @@ export class BenchStream implements LoadTarget {
    */
   readonly #fetch: Fetch = (url, init) => {
     const { client, shape } = this.#settings;
-    if (shape === null && !url.startsWith(this.#address + this.#path)) {
+    if (shape === null && (this.#address === undefined || !url.startsWith(this.#address + this.#path))) {
       const { origin, pathname } = new URL(url);
       if (pathname.endsWith(this.#path)) this.#address = origin + pathname.slice(0, -this.#path.length);
     }

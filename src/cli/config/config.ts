@@ -4,7 +4,7 @@ import { readCertificates } from "../connection/network.ts";
 import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
 import type { GroupDetails } from "../framework/command-group.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { invalidFlagValue, parseEndpoint } from "../framework/flag-values.ts";
+import { invalidFlagValue, parseEndpoints } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
 import { printLines } from "../output/stream-lines.ts";
 import {
@@ -62,7 +62,7 @@ function readChanges({ values, self }: CommandCall): Partial<Profile> {
   const caFile = values.isGiven("--no-tls-ca") ? null : values.text("--tls-ca");
   if (caFile !== null) readCertificates(caFile, self);
   return {
-    ...(endpoint === null ? {} : { endpoint: parseEndpoint(endpoint) }),
+    ...(endpoint === null ? {} : { endpoint: parseEndpoints(endpoint) }),
     ...(protocol === null ? {} : { protocol }),
     ...(isHttp2 === null ? {} : { isHttp2 }),
     ...(caFile === null ? {} : { tlsCa: resolve(self.workingDirectory, caFile.text) }),

@@ -3,7 +3,7 @@
 import { CLIENT_RETRY_TOTAL_MS } from "../../client/core/limits.ts";
 import type { ClientOptions } from "../../client/core/options.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
-import { type FlagValues, parseEndpoint } from "../framework/flag-values.ts";
+import { type FlagValues, parseEndpoints } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { readSeconds } from "../framework/quantities.ts";
 import { PROTOCOLS, type Protocol, readCurrentProfile } from "../profiles/config-file.ts";
@@ -30,7 +30,7 @@ export const GLOBAL_FLAGS: readonly FlagDefinition[] = [
   defineFlag(
     "--endpoint",
     "URL",
-    "address of the server's stream listener",
+    "address of the server's stream listener, or of several nodes with commas between them",
     "http://127.0.0.1:4437, with --protocol ds http://127.0.0.1:4438",
   ),
   PROTOCOL_FLAG,
@@ -51,6 +51,7 @@ export const RETRY_FLAG = defineFlag(
 
 export interface ClientSettings extends Access {
   readonly protocol: Protocol;
+  /** One URL, or several with commas between them. */
   readonly endpoint: string;
 }
 
@@ -61,7 +62,7 @@ export async function readClientSettings(values: FlagValues, self: ProgramProces
   const profile = await readCurrentProfile(values, self);
   const protocol = values.choice("--protocol", PROTOCOLS) ?? profile.protocol ?? "pico";
   const given = values.text("--endpoint");
-  const endpoint = given === null ? (profile.endpoint ?? ENDPOINTS[protocol]) : parseEndpoint(given);
+  const endpoint = given === null ? (profile.endpoint ?? ENDPOINTS[protocol]) : parseEndpoints(given);
   return { protocol, endpoint, ...(await readAccess(values, self, profile, { listener: "stream", endpoint })) };
 }
 

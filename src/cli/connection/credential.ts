@@ -1,5 +1,7 @@
 /** Chooses the token that a command sends: the flag, then the variable, then the profile's stored token. */
+
 import { ifDenied } from "../../client/http/denied.ts";
+import { isDowngrade, parseServerUrls } from "../../client/nodes/server-urls.ts";
 import { parseToken, TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -43,15 +45,16 @@ export function parseTokenId(given: RawValue): string {
 }
 
 /**
- * A profile's token belongs to the profile's endpoint, if it has one. The admin listener has another port, and is often reached
+ * A profile's token belongs to the profile's endpoints, if it has any. The admin listener has another port, and is often reached
  * through a tunnel, so it may be anywhere on the same host or on this machine.
  */
 export function isProfileTarget({ endpoint: own }: Profile, { listener, endpoint }: Target): boolean {
   if (own === null) return true;
-  const [home, target] = [new URL(own), new URL(endpoint)];
-  if (listener === "stream") return home.href.replace(/\/+$/, "") === target.href.replace(/\/+$/, "");
-  const isDowngrade = home.protocol === "https:" && target.protocol === "http:";
-  return isLoopback(target.hostname.replace(/^\[|\]$/g, "")) || (home.hostname === target.hostname && !isDowngrade);
+  const homes = parseServerUrls(own);
+  if (listener === "stream") return parseServerUrls(endpoint).every((url) => homes.includes(url));
+  const target = new URL(endpoint);
+  const isOnHost = (home: string): boolean => new URL(home).hostname === target.hostname && !isDowngrade(home, target);
+  return isLoopback(target.hostname.replace(/^\[|\]$/g, "")) || homes.some(isOnHost);
 }
 
 /** If the stored token is withheld, the returned network says so at the first 401. Throws `settings`. */

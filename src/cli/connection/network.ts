@@ -2,6 +2,7 @@
 import { dirname, resolve } from "node:path";
 import { type Fetch, STREAMED_UPLOAD, type Upload } from "../../client/core/environment.ts";
 import { withPriority } from "../../client/http/priority-fetch.ts";
+import type { SharedNodes } from "../../client/http/transport.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { readNamedFile } from "../../io/storage/file/named-file.ts";
 import { parseCertificates } from "../../io/tls/pem.ts";
@@ -10,7 +11,8 @@ import type { ProgramProcess } from "../framework/program-process.ts";
 import { type NamedProfile, requireConfigPath } from "../profiles/config-file.ts";
 import { withTlsDetection } from "./tls-detection.ts";
 
-export interface Network {
+/** A command may have several clients, each of which should know the nodes that any of them has learned. */
+export interface Network extends SharedNodes {
   readonly fetch: Fetch;
   readonly upload: Upload;
 }
@@ -22,6 +24,7 @@ export async function readNetwork(values: FlagValues, self: ProgramProcess, prof
   const options = file === null ? {} : { tls: { ca: await withDefaultAuthorities(readCertificates(file, self)) } };
   const send = isHttp2 ? preferHttp2(options) : withPriority((url, init) => fetch(url, { ...init, ...options }), options.tls);
   return {
+    knownNodes: new Map(),
     fetch: withTlsDetection(send),
     upload: (url, init) => fetch(url, { ...init, ...STREAMED_UPLOAD, ...options }),
   };

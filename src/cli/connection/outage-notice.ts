@@ -11,6 +11,7 @@ import type { Fetch } from "../../client/core/environment.ts";
 import type { StreamError } from "../../client/core/errors/stream-error.ts";
 import type { RetryOptions } from "../../client/core/retry.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
+import { READY_PATH } from "../../wire/node-list.ts";
 import { describeError } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import type { ProgressLine } from "../framework/progress-line.ts";
@@ -63,7 +64,8 @@ export class OutageNotice {
     return async (url, init) => {
       const response = await fetch(url, init);
       this.#hasReachedServer = true;
-      if (response.ok) this.#recovered();
+      // A node may be ready long before it has the streams of a dead one.
+      if (response.ok && !url.endsWith(READY_PATH)) this.#recovered();
       return response;
     };
   }

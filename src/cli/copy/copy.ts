@@ -1,5 +1,6 @@
 /** `pico copy`. Prints a report on stdout, and progress and refusals on stderr. */
 
+import { parseServerUrls } from "../../client/nodes/server-urls.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { MemoryGuard } from "../../domain/memory/memory-guard.ts";
@@ -17,7 +18,7 @@ import { parseStreamOperand } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { type CommandCall, type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
-import { parseEndpoint } from "../framework/flag-values.ts";
+import { parseEndpoints } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { printNote } from "../framework/print-note.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
@@ -123,9 +124,9 @@ function readSourceServer({ values }: CommandCall, target: ServerAccess): Server
   if (from === null || !/^https?:/i.test(from.text) || respellBucket(from.text) !== null) return null;
   if (values.isGiven("--at"))
     throw new PicoError("settings", "--at needs an archive; a server has only its current state", { flag: "--at" });
-  const endpoint = parseEndpoint(from);
-  const addressOf = (url: string): string => new URL(url).href.replace(/\/+$/, "");
-  const isTarget = addressOf(endpoint) === addressOf(target.endpoint);
+  const endpoint = parseEndpoints(from);
+  const targetUrls = parseServerUrls(target.endpoint);
+  const isTarget = parseServerUrls(endpoint).every((url) => targetUrls.includes(url));
   // The variable may still be set for another cluster.
   const given = isTarget ? values.text("--from-token", []) : values.text("--from-token");
   return { endpoint, token: given?.text ?? (isTarget ? target.token : null) };

@@ -6,6 +6,7 @@
  * Invalid input throws a `settings` error that names the flag or variable, its value and the remedy.
  */
 
+import { prefixOf, splitUrls } from "../../client/nodes/server-urls.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
 import { isLoopback, type ListenAddress } from "../../node/config/settings.ts";
@@ -152,8 +153,16 @@ export function parseListenAddress(given: RawValue): ListenAddress {
 export function parseEndpoint(given: RawValue): string {
   const url = URL.parse(given.text);
   const isAddress = url !== null && /^https?:\/\//i.test(given.text) && url.username + url.password === "" && !/[?#\s]/.test(given.text);
-  if (!isAddress) throw invalidFlagAddress(given, "is not a server URL; use http://HOST:PORT or https://HOST");
+  if (!isAddress || url.host.includes(",")) throw invalidFlagAddress(given, "is not a server URL; use http://HOST:PORT or https://HOST");
   return given.text;
+}
+
+/** Parses the URL of a stream listener, or those of several nodes with commas between them. */
+export function parseEndpoints(given: RawValue): string {
+  const urls = splitUrls(given.text).map((text) => parseEndpoint({ ...given, text }));
+  const forms = new Set(urls.map((text) => new URL(text)).map((url) => url.protocol + prefixOf(url)));
+  if (forms.size > 1) throw invalidFlagAddress(given, "has URLs that differ in their scheme or path; list only nodes of one cluster");
+  return urls.join(",");
 }
 
 /** Parses an `http` or `https` URL to which a stream name can be appended. */

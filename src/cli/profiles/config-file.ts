@@ -1,7 +1,7 @@
 /** `config.toml`: named sets of connection settings, and which of them is the default. */
 import { join, resolve } from "node:path";
 import { messageOf } from "../../lib/errors.ts";
-import { type FlagValues, parseEndpoint } from "../framework/flag-values.ts";
+import { type FlagValues, parseEndpoints } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { isTable, profileError, readTomlFile, type TomlTable, writeTomlFile } from "./toml-file.ts";
 
@@ -105,7 +105,7 @@ function toProfile(name: string, table: unknown): Profile {
   const { http2 = false } = table;
   if (typeof http2 !== "boolean") throw new Error(`${at}http2 is not a boolean; write true or false, without quotes`);
   return {
-    endpoint: endpoint === null ? null : parseEndpoint({ text: endpoint, origin: `${at}endpoint` }),
+    endpoint: endpoint === null ? null : parseEndpoints({ text: endpoint, origin: `${at}endpoint` }),
     protocol,
     isHttp2: http2,
     tlsCa: readText(table, "tls_ca", at),

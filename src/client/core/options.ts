@@ -7,11 +7,16 @@ export type TokenProvider = () => string | Promise<string>;
 
 /** The options that `PicoClient` and `DurableStreamsClient` share. Only `url` is required. */
 export interface ClientOptions {
-  /** The `http` or `https` URL of a stream listener. Include the path prefix if a proxy adds one. */
-  readonly url: string;
   /**
-   * Bearer token sent with every request, including to the target of a `307` or `308` redirect. Use it only with servers whose
-   * redirects you trust. It is never sent on a redirect from https to http, nor to the object store.
+   * The `http` or `https` URL of a stream listener. Include the path prefix if a proxy adds one.
+   *
+   * The client learns a cluster's other nodes from its first response, and goes on at one of them if its own is gone. To start while
+   * a node is down, give several URLs, as an array or separated by commas.
+   */
+  readonly url: string | readonly string[];
+  /**
+   * Bearer token sent with every request, also to the nodes that the cluster names in a redirect or in its list. Use it only with
+   * servers that you trust with that. It never goes from https to http, nor to the object store.
    *
    * A function is called for the first request, and its token is kept until a request gets a 401. It is then called again, and the
    * request is resent once with the new token.

@@ -89,9 +89,18 @@ function shortTimeoutMs({ path, body, waitMs }: TimedRequest, timeoutCount: numb
 }
 
 /** Returns what the attempts of one request have in common, or null if the request must not arrive late. */
-function keyOf({ method, path, headers, mayArriveLate }: TimedRequest): string | null {
-  const producerId = headers?.[PICO_HEADERS.producerId] ?? headers?.[DURABLE_STREAMS_HEADERS.producerId];
+function keyOf(request: TimedRequest): string | null {
+  const { method, path } = request;
+  const producerId = producerIdOf(request);
   // The query of a send changes with each retry.
   if (producerId !== undefined) return `${method} ${path.split("?", 1)[0]} ${producerId}`;
-  return method === "GET" || method === "HEAD" || mayArriveLate === true ? `${method} ${path}` : null;
+  return isHarmlessIfLate(request) ? `${method} ${path}` : null;
+}
+
+export function isHarmlessIfLate(request: TimedRequest): boolean {
+  return request.method === "GET" || request.method === "HEAD" || request.mayArriveLate === true || producerIdOf(request) !== undefined;
+}
+
+function producerIdOf({ headers }: TimedRequest): string | undefined {
+  return headers?.[PICO_HEADERS.producerId] ?? headers?.[DURABLE_STREAMS_HEADERS.producerId];
 }

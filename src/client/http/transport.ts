@@ -5,6 +5,7 @@
  *   `fetch` drops the token on a cross-origin redirect.
  * - After a 401, a request is sent once more if the token function has a new token. The rejected request had no effect.
  * - After a 429 for a limit of the token, any request waits and is sent again. That does not count as another attempt.
+ * - Requests go to the node that `KnownNodes` has chosen. One that could not be sent there goes to the next choice in the same attempt.
  * - Only idempotent requests are retried here. For any other request, a lost response is an `unknown_outcome`.
  */
 
@@ -12,7 +13,6 @@ import { parseRetryAfter } from "../../lib/encoding/retry-after.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
 import { KIB, MIB } from "../../lib/units.ts";
 import { LIMIT_HEADER } from "../../wire/header-names.ts";
-import { describeValue, invalidInput } from "../core/arguments/input.ts";
 import { checkTimeout } from "../core/arguments/numbers.ts";
 import { Deadline, TimedOut } from "../core/async/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
@@ -24,9 +24,11 @@ import { allowsRetries, FAILOVER_RETRY, RetryBudget, type RetryOptions } from ".
 import { describeFailure, isNeverSent } from "./fetch-failure.ts";
 import { FirstContact } from "./first-contact.ts";
 import { waitingForLimits } from "./limit-wait.ts";
+import { KnownNodes } from "../nodes/known-nodes.ts";
+import { isDowngrade, parseServerUrl, parseServerUrls, prefixOf } from "../nodes/server-urls.ts";
 import { withPriority } from "./priority-fetch.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
-import { ShortTimeouts } from "./short-timeouts.ts";
+import { isHarmlessIfLate, ShortTimeouts } from "./short-timeouts.ts";
 import { TokenSource } from "./token-source.ts";
 import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secrets.ts";
 
@@ -44,7 +46,7 @@ export interface HttpRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "PATCH" | "DELETE";
   /** Path and query, relative to the client's URL. */
   readonly path: string;
-  /** Another node's URL, to use in place of the client's. */
+  /** A node's URL, to use in place of the current one. */
   readonly address?: string | undefined;
   readonly headers?: Readonly<Record<string, string | undefined>>;
   readonly body?: Uint8Array<ArrayBuffer> | undefined;
@@ -120,24 +122,34 @@ interface Trail {
   isSent: boolean;
   /** True if Bun may have sent it twice. */
   mayBeResent: boolean;
+  /** The node that it has reached last, or null outside the cluster. */
+  address: string | null;
+  /** Ends the watch for a freeze of that node. */
+  unwatch: (() => void) | null;
+}
+
+/** Lets several transports share what they know about a cluster. */
+export interface SharedNodes {
+  /** By the URLs that were given. */
+  readonly knownNodes: Map<string, KnownNodes>;
 }
 
 const REDIRECTS: readonly number[] = [307, 308];
+const UNAVAILABLE_STATUSES: readonly number[] = [502, 503, 504];
 /** After a redirect between two other origins, a browser sends `Origin: null` (Fetch standard). */
 const REDIRECT_ADVICE = "after a redirect; a web page can follow it only to a server started with --cors-origin '*'";
 
 export class Transport {
-  /** The base URL, without a trailing slash. */
+  /** The first URL that was given, without a trailing slash. Requests go to `address`. */
   readonly base: string;
-  /** The origin of the base URL, which errors give as their `address`. */
-  readonly origin: string;
   /** The path of the base URL, which precedes every stream name. */
   readonly prefix: string;
-  readonly seams: ClientSeams;
+  readonly seams: ClientSeams & SharedNodes;
   readonly retry: RetryOptions;
   /** The full timeout for one attempt. */
   readonly timeoutMs: number;
   readonly #fetch: Fetch;
+  readonly #nodes: KnownNodes;
   readonly #tokens: TokenSource | null;
   readonly #silenceMs: number;
   /** Null if the caller has chosen a timeout, or if no retry would follow a short one. */
@@ -154,11 +166,12 @@ export class Transport {
     /** All transports of a client share it. */
     readonly firstContact: FirstContact = new FirstContact(),
   ) {
-    const url = parseAddress(options?.url);
-    this.prefix = url.pathname.replace(/\/+$/, "");
-    this.origin = url.origin;
-    this.base = url.origin + this.prefix;
-    this.seams = { ...globalSeams, fetch: defaultFetch, ...options.seams };
+    const urls = parseServerUrls(options?.url);
+    this.base = urls[0];
+    this.prefix = prefixOf(new URL(this.base));
+    this.seams = { ...globalSeams, fetch: defaultFetch, knownNodes: new Map(), ...options.seams };
+    this.#nodes = this.seams.knownNodes.get(urls.join()) ?? new KnownNodes(urls, this.seams);
+    this.seams.knownNodes.set(urls.join(), this.#nodes);
     this.retry = options.retry ?? {};
     this.#fetch = this.seams.fetch;
     const token = options.token ?? null;
@@ -170,6 +183,16 @@ export class Transport {
     this.#silenceMs = options.silenceMs ?? (mayRetry ? CLIENT_SILENCE_MS : CLIENT_SILENCE_WITHOUT_RETRIES_MS);
     this.#shortTimeouts = mayRetry && options.timeoutMs === undefined ? new ShortTimeouts(this.seams.clock, this.retry) : null;
     this.#toError = toError;
+  }
+
+  /** The URL of the node to which requests go now. */
+  get address(): string {
+    return this.#nodes.current;
+  }
+
+  /** The origin of that URL, which errors give as their `address`. */
+  get origin(): string {
+    return new URL(this.address).origin;
   }
 
   get hasToken(): boolean {
@@ -232,19 +255,29 @@ export class Transport {
 
   /** Returns true if requests may go to this node's URL. The rules are those for the target of a redirect. */
   isUsableAddress(address: string): boolean {
-    const url = URL.canParse(address) ? new URL(address) : null;
-    return url !== null && isServerUrl(url) && !this.#exposesToken(this.base, url);
+    const url = parseServerUrl(address);
+    return url !== null && !this.#exposesToken(this.base, url);
   }
 
   /**
    * Gives `send` the URL and the headers, with the token, of a request whose body the caller streams itself. If the request is
    * repeatable, a 401 leads to a second call with a new token.
    */
-  async sendWith(request: HttpRequest, signal: AbortSignal, send: (url: string, headers: Headers) => Promise<Response>): Promise<Response> {
-    for (let mayRenew = request.isRepeatable; ; mayRenew = false) {
-      const token = (await this.#tokens?.current(signal)) ?? null;
-      const response = await send(this.base + request.path, headersOf(request, token));
-      if (!mayRenew || !(await this.#renews(response, token, signal))) return response;
+  async sendWith(request: HttpRequest, deadline: Deadline, send: (url: string, headers: Headers) => Promise<Response>): Promise<Response> {
+    const { signal } = deadline;
+    const trail = newTrail();
+    try {
+      for (let mayRenew = request.isRepeatable; ; mayRenew = false) {
+        await this.#nodes.checkBeforeUse(signal);
+        const token = (await this.#tokens?.current(signal)) ?? null;
+        const { address } = this;
+        const headers = headersOf(request, token);
+        this.#nodes.addHeaders(address, headers);
+        const response = await this.#reach(address, request, deadline, trail, () => send(address + request.path, headers));
+        if (!mayRenew || !(await this.#renews(response, token, signal))) return response;
+      }
+    } finally {
+      trail.unwatch?.();
     }
   }
 
@@ -273,17 +306,20 @@ export class Transport {
   /** Like `attempt`, but a limit of the token is an error like any other. */
   async attemptWithoutWaiting(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
-    const trail: Trail = { urls: [], isSent: false, mayBeResent: false };
+    const trail = newTrail();
     const { timeoutMs: fullMs = this.timeoutMs, responseBytesMax = CLIENT_RESPONSE_BYTES_MAX } = request;
     const short = this.#shortTimeouts?.begin(request, fullMs) ?? null;
     const timeoutMs = short?.durationMs ?? fullMs;
     deadline.set(timeoutMs);
     try {
-      const response = await this.#send(request, deadline.signal, trail);
+      const response = await this.#send(request, deadline, trail);
       // A large page on a slow link would otherwise time out on every attempt.
       // An urgent request has a tight timeout too, of which a long poll may have used most before its body begins.
       const progressBytes = short === null && !request.isUrgent ? MIB : SHORT_TIMEOUT_PROGRESS_BYTES;
-      const body = await readBody(response, responseBytesMax, progressBytes, () => deadline.set(timeoutMs));
+      const body = await readBody(response, responseBytesMax, progressBytes, () => {
+        deadline.set(timeoutMs);
+        if (trail.address !== null) this.#nodes.noteHeard(trail.address);
+      });
       short?.noteSuccess();
       const isRedirected = trail.urls.length > 1 || response.redirected;
       return { status: response.status, headers: response.headers, body, isRedirected, url: trail.urls.at(-1) ?? this.base };
@@ -291,17 +327,18 @@ export class Transport {
       if (deadline.isExpired) short?.noteExpired();
       throw this.#failure(error, request, deadline, trail);
     } finally {
+      trail.unwatch?.();
       deadline.end();
     }
   }
 
   async #open(request: HttpRequest): Promise<StreamingResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
-    const trail: Trail = { urls: [], isSent: false, mayBeResent: false };
+    const trail = newTrail();
     const short = this.#shortTimeouts?.begin(request, this.timeoutMs);
     deadline.set(short?.durationMs ?? this.timeoutMs);
     try {
-      const response = await this.#send(request, deadline.signal, trail);
+      const response = await this.#send(request, deadline, trail);
       // The caller may take its time before the first read.
       deadline.clear();
       short?.noteSuccess();
@@ -310,6 +347,7 @@ export class Transport {
         headers: response.headers,
         read: async () => {
           deadline.set(this.#silenceMs);
+          this.#watch(request, deadline, trail);
           try {
             const result = await reader?.read();
             return result?.value ?? null;
@@ -318,6 +356,7 @@ export class Transport {
           } finally {
             // The time that the caller spends on a chunk does not count as silence.
             deadline.clear();
+            trail.unwatch?.();
           }
         },
         close: () => deadline.end(true),
@@ -326,20 +365,43 @@ export class Transport {
       if (deadline.isExpired) short?.noteExpired();
       deadline.end(true);
       throw this.#failure(error, request, deadline, trail);
+    } finally {
+      trail.unwatch?.();
+    }
+  }
+
+  /** A request that its node has never got may go to another, whatever it does. */
+  async #send(request: HttpRequest, deadline: Deadline, trail: Trail): Promise<Response> {
+    if (request.address !== undefined) return this.#sendAt(request.address, request, deadline, trail);
+    const checking = this.#nodes.checkBeforeUse(deadline.signal);
+    if (checking !== null) await checking;
+    const { address } = this;
+    try {
+      return await this.#sendAt(address, request, deadline, trail);
+    } catch (error) {
+      if (this.address === address || !isNeverSent(error, trail.mayBeResent)) throw error;
+      trail.urls.length = 0;
+      trail.isSent = false;
+      return this.#sendAt(this.address, request, deadline, trail);
     }
   }
 
   /** Follows redirects and returns the final response, or throws if it is an error. */
-  async #send(request: HttpRequest, signal: AbortSignal, trail: Trail): Promise<Response> {
+  async #sendAt(firstAddress: string, request: HttpRequest, deadline: Deadline, trail: Trail): Promise<Response> {
+    const { signal } = deadline;
     const hops: string[] = [];
-    let url = (request.address ?? this.base) + request.path;
+    let address = firstAddress;
+    let url = address + request.path;
     let mayRenew = request.mayRenewToken !== false;
     trail.urls.push(url);
     for (;;) {
       const isOutside = hops.length > 0 && request.mayLeaveCluster === true;
       const token = this.#tokens === null || isOutside ? null : await this.#tokens.current(signal);
       signal.throwIfAborted();
-      const response = await this.#sendTo(url, request, signal, token, trail);
+      const headers = headersOf(request, token);
+      if (!isOutside) this.#nodes.addHeaders(address, headers);
+      const send = () => this.#sendTo(url, request, signal, headers, trail);
+      const response = await this.#reach(isOutside ? null : address, request, deadline, trail, send);
       this.#isConnected = true;
       this.firstContact.noteResponse();
       this.#lastFailure = response.status >= 500 ? `status ${response.status}` : null;
@@ -358,8 +420,40 @@ export class Transport {
         throw redirectError(`more than ${CLIENT_HOPS_MAX} redirects`, [...hops, next]).with({}, { isRetryable: true });
       }
       url = next;
+      address = this.#nodes.addressOf(url);
       trail.urls.push(url);
     }
+  }
+
+  /** Calls `send`, and lets `KnownNodes` see how the node at `address` does. Null stands for the object store. */
+  async #reach(
+    address: string | null,
+    request: HttpRequest,
+    deadline: Deadline,
+    trail: Trail,
+    send: () => Promise<Response>,
+  ): Promise<Response> {
+    trail.address = address;
+    this.#watch(request, deadline, trail);
+    if (address === null) return send();
+    let response: Response;
+    try {
+      response = await send();
+    } catch (error) {
+      trail.unwatch?.();
+      await this.#nodes.noteFailure(address, request.signal?.aborted ? "aborted" : "unanswered", deadline.signal);
+      throw error;
+    }
+    this.#nodes.noteResponse(address, response);
+    if (UNAVAILABLE_STATUSES.includes(response.status)) await this.#nodes.noteFailure(address, "rejected", deadline.signal);
+    return response;
+  }
+
+  #watch(request: HttpRequest, deadline: Deadline, trail: Trail): void {
+    // The requests of a worker are made to be given up after a few seconds.
+    const mayArriveLate = isHarmlessIfLate(request) || (request.isUrgent === true && request.timeoutMs !== undefined);
+    trail.unwatch?.();
+    trail.unwatch = trail.address === null ? null : this.#nodes.watch(trail.address, deadline, mayArriveLate);
   }
 
   /** Returns true if the response is a 401 and there is a new token. The response is then discarded. */
@@ -373,8 +467,7 @@ export class Transport {
     return isRenewed;
   }
 
-  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, token: string | null, trail: Trail): Promise<Response> {
-    const headers = headersOf(request, token);
+  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, headers: Headers, trail: Trail): Promise<Response> {
     const { method, body } = request;
     // Bun resends these methods only on a kept-alive connection. On a new one, a refusal shows that nothing was sent.
     const isResendable = method === "PUT" || method === "DELETE";
@@ -410,8 +503,8 @@ export class Transport {
 
   /** A hop that may leave the cluster gets no token. */
   #checkHop(location: string, url: string, hops: readonly string[], mayLeaveCluster = false): string {
-    const next = URL.canParse(location, url) ? new URL(location, url) : null;
-    if (next === null || !isServerUrl(next)) {
+    const next = parseServerUrl(location, url);
+    if (next === null) {
       throw redirectError(`${url} redirected to ${redactUrl(location)}, which is not a valid server URL`, hops);
     }
     if (!mayLeaveCluster && this.#exposesToken(url, next)) {
@@ -423,11 +516,11 @@ export class Transport {
   }
 
   #exposesToken(from: string, to: URL): boolean {
-    return this.#tokens !== null && from.startsWith("https:") && to.protocol === "http:";
+    return this.#tokens !== null && isDowngrade(from, to);
   }
 
   /** Reads an error response. */
-  async errorOf(response: Response, request: HttpRequest, url = this.base): Promise<StreamError> {
+  async errorOf(response: Response, request: HttpRequest, url = this.address): Promise<StreamError> {
     const text = await readBodyPrefix(response, CLIENT_ERROR_BYTES_MAX);
     const retryAfterMs = parseRetryAfter(response.headers.get("retry-after"), this.seams.clock.nowMs());
     const address = new URL(url).origin;
@@ -439,7 +532,7 @@ export class Transport {
   /** Converts a failure of `fetch` or of reading the body to a `StreamError`. If the caller aborted, returns the abort reason. */
   #failure(error: unknown, request: HttpRequest, deadline: Deadline, trail: Trail): unknown {
     if (request.signal?.aborted) return this.abortReason(request.signal, trail.isSent && !isRead(request));
-    const url = trail.urls.at(-1) ?? this.base;
+    const url = trail.urls.at(-1) ?? this.address;
     const address = new URL(url).origin;
     if (isStreamError(error, "malformed_answer")) return error.with({}, { address, isOutcomeUnknown: !isRead(request) });
     if (error instanceof StreamError) return error;
@@ -487,21 +580,8 @@ function headersOf(request: HttpRequest, token: string | null): Headers {
   return headers;
 }
 
-/** Throws `bad_request`. */
-export function parseAddress(text: string): URL {
-  const url = URL.canParse(text) ? new URL(text) : null;
-  if (url !== null && isServerUrl(url) && url.search === "") return url;
-  if (url === null && typeof text !== "string") {
-    throw invalidInput(`the server URL is ${describeValue(text)}; pass { url: "http://127.0.0.1:4437" }, with your server's address`);
-  }
-  throw new StreamError(
-    "bad_request",
-    `invalid server URL ${JSON.stringify(redactUrl(String(text)))}: expected a URL such as http://127.0.0.1:4437`,
-  );
-}
-
-function isServerUrl({ protocol, username, password }: URL): boolean {
-  return (protocol === "http:" || protocol === "https:") && username + password === "";
+function newTrail(): Trail {
+  return { urls: [], isSent: false, mayBeResent: false, address: null, unwatch: null };
 }
 
 function redirectError(message: string, hops: readonly string[]): StreamError {

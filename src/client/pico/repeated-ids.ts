@@ -6,9 +6,9 @@
  */
 import { hashKey } from "../../domain/key-hash.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
+import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { JOB_HEADERS } from "../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
-import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import { printWarning } from "../core/environment.ts";
 
 /** Enough for the ids and names of the largest `receive`, twice over. */
@@ -51,7 +51,7 @@ export function warnIfRepeated(header: string, value: string): void {
 export function warnIfRecordsShareId(record: NewRecord): void {
   if (record.headers.length === 0 || newer.size === 0 || hasWarnedOfAppend) return;
   for (const { name, value } of record.headers) {
-    if (value === null || (name !== MESSAGE_HEADERS.messageId && name !== JOB_HEADERS.unique)) continue;
+    if (value === null || (name !== PICO_HEADERS.messageId && name !== JOB_HEADERS.unique)) continue;
     const text = lenientDecoder.decode(value);
     const key = `${name} ${text}`;
     const seen = newer.get(key) ?? older.get(key);

@@ -16,7 +16,7 @@ export function relayTransport(options: ClientOptions, main: Transport): Transpo
     // Only the total time limits the retries, so an answer outlasts a restart of up to a minute.
     retry: { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: PAUSE_MS_MAX, ...options.retry },
     // Under Bun, 256 open responses would otherwise hold up every other `fetch` of the process, and 256 calls of a model every run.
-    seams: { ...options.seams, fetch: (url, init) => fetch(url, { ...init, priority: "high" }) },
+    seams: { ...main.seams, fetch: (url, init) => fetch(url, { ...init, priority: "high" }) },
   };
   return new Transport(relayOptions, picoError, main.firstContact);
 }

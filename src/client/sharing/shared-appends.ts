@@ -33,7 +33,7 @@ export class SharedAppends {
 
   constructor(transport: Transport) {
     this.#transport = transport;
-    this.#places = new StreamPlaces(transport.seams.clock, transport.base);
+    this.#places = new StreamPlaces(transport.seams.clock, () => transport.address);
   }
 
   /** Returns the append's outcome in a shared request, or the response to its ordinary one. Throws as `Transport.attempt` does. */
@@ -48,7 +48,7 @@ export class SharedAppends {
    */
   mayCombine(): boolean | null {
     if (this.#transport.hasToken) return true;
-    const node = this.#nodeAt(this.#transport.base);
+    const node = this.#nodeAt(this.#transport.address);
     node.probe();
     return node.awaitsProbe ? null : node.isSharing;
   }
@@ -79,12 +79,12 @@ export class SharedAppends {
     return this.#notePlace(append, await this.#transport.attempt(ordinaryRequestOf(append)));
   }
 
-  /** Only the node at the client's URL is believed, so that two nodes cannot pass an append back and forth. */
+  /** Only the client's own node is believed, so that two nodes cannot pass an append back and forth. */
   #ownerNamedBy(node: NodeAppends, owner: string | undefined): NodeAppends | null {
-    const { base } = this.#transport;
-    if (node.address !== base || owner === undefined || !this.#transport.isUsableAddress(owner)) return null;
+    const ownAddress = this.#transport.address;
+    if (node.address !== ownAddress || owner === undefined || !this.#transport.isUsableAddress(owner)) return null;
     const address = new URL(owner).href.replace(/\/+$/, "");
-    return address === base ? null : this.#nodeAt(address);
+    return address === ownAddress ? null : this.#nodeAt(address);
   }
 
   /** An ordinary request ends at the stream's owner, or at a node that forwards it. */

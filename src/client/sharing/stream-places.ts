@@ -18,15 +18,15 @@ interface Place {
 
 export class StreamPlaces {
   readonly #clock: ClientClock;
-  readonly #base: string;
+  readonly #ownAddress: () => string;
   readonly #byPath = new Map<string, Place>();
   /** In a cluster, the place of an unknown stream is not guessed. Its ordinary request finds its owner. */
   #isCluster = false;
 
-  /** `base` is the client's URL. */
-  constructor(clock: ClientClock, base: string) {
+  /** `ownAddress` returns the URL of the client's node. */
+  constructor(clock: ClientClock, ownAddress: () => string) {
     this.#clock = clock;
-    this.#base = base;
+    this.#ownAddress = ownAddress;
   }
 
   /** Returns the address at which the stream's next append can share a request, or null if it should make its own. */
@@ -34,13 +34,13 @@ export class StreamPlaces {
     const nowMs = this.#clock.monotonicMs();
     const place = this.#byPath.get(path);
     if (place !== undefined && nowMs < place.untilMs) return place.address;
-    return this.#isCluster ? null : this.#base;
+    return this.#isCluster ? null : this.#ownAddress();
   }
 
   noteStored(path: string, address: string): void {
     const nowMs = this.#clock.monotonicMs();
     const place = this.#placeOf(path);
-    this.#isCluster ||= address !== this.#base;
+    this.#isCluster ||= address !== this.#ownAddress();
     if (place.address === null && nowMs < place.untilMs) return;
     place.address = address;
     place.untilMs = nowMs + PLACE_MS;

@@ -1,6 +1,6 @@
 /** `GET /_sys/ready`, in both protocols: the readiness probe for a load balancer that cannot reach the admin listener. */
 import { Type as t } from "@sinclair/typebox";
-import { READY_PATH } from "../server/exchange.ts";
+import { READY_PATH } from "../../../wire/node-list.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 
 const Readiness = t.Object({ ready: t.Boolean({ description: "Whether the node should be sent requests" }) });

@@ -10,6 +10,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { Account, Traffic } from "../../../services/auth/account.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { OwnershipGate } from "../../../services/streams/ownership-gate.ts";
+import { READY_PATH } from "../../../wire/node-list.ts";
 import { NO_QUERY, QueryParameters } from "../../../wire/query.ts";
 import { checkStreamName, parseStreamName } from "../../../wire/stream-name.ts";
 import type { RequestPermits } from "./request-permits.ts";
@@ -195,8 +196,6 @@ export function absoluteName({ grant }: Pick<Exchange, "grant">, name: string): 
 export function requestedName({ grant, rawPath }: Exchange, name: string): string {
   return grant === null || grant.namePrefix === null ? name : parseStreamName(rawPath);
 }
-
-export const READY_PATH = "/_sys/ready";
 
 /** A probe does not wait for the start, and is not counted, because its 503 is not a failed request. */
 export function isReadinessProbe({ rawPath }: Exchange): boolean {

@@ -1,11 +1,40 @@
 /** Rejects the options that a create would ignore, and says where each of them belongs. */
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
-import { QUEUE_SETTINGS } from "../../../wire/queue-settings.ts";
+import type { QueueSettings } from "../../../wire/queue-settings.ts";
 import { HEADER_SETTINGS, SETTINGS } from "../../../wire/stream-settings.ts";
 import { describeValue, invalidInput } from "./input.ts";
 
 /** `durable` is a stream of the Durable Streams client. */
 type Handle = "stream" | "durable" | "topic";
+
+/** The table of the settings would add 5 kB to a web page. The compiler checks that these are the same names. */
+const QUEUE_SETTING_NAMES: Readonly<Record<keyof QueueSettings, true>> = {
+  source: true,
+  start: true,
+  leaseMs: true,
+  attemptsMax: true,
+  backoffMs: true,
+  backoffMaxMs: true,
+  deadLetters: true,
+  ordered: true,
+  fair: true,
+  trim: true,
+  delayMs: true,
+  deduplicationMs: true,
+  historyMax: true,
+  finishedJobs: true,
+  outputTtlMs: true,
+  hideErrors: true,
+  concurrencyMax: true,
+  keyConcurrencyMax: true,
+  rateMax: true,
+  ratePeriodMs: true,
+  keyRateMax: true,
+  keyRatePeriodMs: true,
+  paused: true,
+  protected: true,
+  labels: true,
+};
 
 const COMMON_OPTIONS = ["contentType", ...HEADER_SETTINGS.map(({ name }) => name), "files", "signal"];
 const STREAM_OPTIONS = ["ttlSeconds", "expiresAt", "close", "body"];
@@ -45,7 +74,7 @@ function checkOptions(method: "create" | "ensure", handle: Handle, options: obje
 /** Throws `bad_request` for a setting of a stream or topic, and for NaN attempts. The server rejects the names that it does not know. */
 export function checkQueueSettings(method: string, settings: object): void {
   for (const name of namesGiven(method, settings)) {
-    if (name === "signal" || Object.hasOwn(QUEUE_SETTINGS, name) || !isSourceSetting(name)) continue;
+    if (name === "signal" || Object.hasOwn(QUEUE_SETTING_NAMES, name) || !isSourceSetting(name)) continue;
     const handle = isTopicSetting(name) ? "topic" : "stream";
     throw invalidInput(`${method} does not take ${name} for a queue; set it with client.${handle}(name), and pass that name as source`);
   }
@@ -94,7 +123,7 @@ function remedyFor(method: string, handle: Handle, name: string): string | null 
   if (CONTENT_OPTIONS.includes(name)) return "only client.stream(name).create() takes it";
   if (STREAM_OPTIONS.includes(name)) return `only client.stream(name).${method}() takes it`;
   if (isSourceSetting(name)) return "pass it to updateSettings afterwards";
-  return Object.hasOwn(QUEUE_SETTINGS, name) ? `it is a setting of a queue, so use client.queue(name).${method}()` : null;
+  return Object.hasOwn(QUEUE_SETTING_NAMES, name) ? `it is a setting of a queue, so use client.queue(name).${method}()` : null;
 }
 
 function isTopicSetting(name: string): boolean {

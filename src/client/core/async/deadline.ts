@@ -35,10 +35,13 @@ export class Deadline {
   /** Sets the timeout to `afterMs` from now, replacing any earlier one. */
   set(afterMs: number): void {
     this.#timer?.cancel();
-    this.#timer = this.#clock.schedule(afterMs, () => {
-      this.#isExpired = true;
-      this.#controller.abort();
-    });
+    this.#timer = this.#clock.schedule(afterMs, () => this.expire());
+  }
+
+  /** Fires the timeout now. */
+  expire(): void {
+    this.#isExpired = true;
+    this.#controller.abort();
   }
 
   /** Cancels the timeout but keeps following the caller's signal. */

@@ -1,0 +1,240 @@
+/**
+ * The nodes that a client knows, and the one to which its requests go (`docs/reference/clients.md`, "Going on at another node").
+ *
+ * - The client leaves its node only for one that has responded to a probe. So addresses that it cannot reach do no harm.
+ * - An address that was learned must show the same cluster before it gets a token. The URLs that the user gave are trusted as they are.
+ * - A client that knows only one address sends no probe, and sets no timer.
+ */
+import { CLUSTER_HEADER, NO_NODES, NODES_HEADER, type NodeList, parseNodeList } from "../../wire/node-list.ts";
+import { Deadline } from "../core/async/deadline.ts";
+import { type ClientSeams, HAS_ISOLATED_REQUESTS, IS_BROWSER, pause } from "../core/environment.ts";
+import { type OpenRequest, OpenRequests } from "./open-requests.ts";
+import { PROBE_TIMEOUT_MS, probe } from "./probe.ts";
+import { baseOf, isDowngrade, parseServerUrl, prefixOf } from "./server-urls.ts";
+
+/** Probes start this far apart, in random order. If they started together, all clients would choose the nearest node. */
+const PROBE_SPACING_MS = 50;
+/** Failed requests wait for only this much of a check, which is slow if the other nodes are out of reach. */
+const CHECK_WAIT_MS = 250;
+/** A node that responds with errors is checked at most this often. */
+const CHECK_INTERVAL_MS = 1000;
+/** After this long without a response, a learned address may have passed to another cluster. */
+const TRUST_MS = 30_000;
+/** A node that has requests open is probed once it has been silent for this long, or for a second less than its failover timeout. */
+const QUIET_MS_MIN = 4000;
+
+const NEVER = Number.NEGATIVE_INFINITY;
+
+/** How good a choice an address is. */
+const USELESS = 0;
+/** A given URL that works, but does not show the known cluster. */
+const FALLBACK = 1;
+const UNFIT = 2;
+const FIT = 3;
+
+/** `rejected` stands for the statuses 502 to 504, and `aborted` for the caller's signal. */
+type Failure = "unanswered" | "rejected" | "aborted";
+
+interface Check {
+  readonly startMs: number;
+  readonly done: Promise<void>;
+}
+
+export class KnownNodes {
+  readonly #given: readonly [string, ...string[]];
+  readonly #seams: ClientSeams;
+  /** A path may be a part of the streams' names, or a proxy's. The client cannot tell which, so it could not address another node. */
+  readonly #mayLearn: boolean;
+  readonly #open: OpenRequests;
+  /** When each address last responded. */
+  readonly #heardMs = new Map<string, number>();
+  readonly #checks = new Map<string, Check>();
+  #list: NodeList | null = null;
+  /** The given URLs and the listed ones. */
+  #addresses: readonly string[];
+  /** The latest version of the list that any node has shown. */
+  #version = NO_NODES;
+  #current: string | undefined;
+  /** When the latest check of the current node ended. */
+  #checkedMs = NEVER;
+
+  constructor(given: readonly [string, ...string[]], seams: ClientSeams) {
+    this.#given = given;
+    this.#addresses = given;
+    this.#seams = seams;
+    this.#mayLearn = prefixOf(new URL(given[0])) === "";
+    this.#open = new OpenRequests(seams.clock, (request) => this.#checkIfQuiet(request));
+  }
+
+  /** At first it is any of the given URLs. That is chosen late, because a Worker has no randomness in its global scope. */
+  get current(): string {
+    this.#current ??= this.#shuffled(this.#given)[0] ?? this.#given[0];
+    return this.#current;
+  }
+
+  /** Returns the address to which a URL belongs. */
+  addressOf(url: string): string {
+    return this.#addresses.find((address) => url.startsWith(`${address}/`)) ?? new URL(url).origin;
+  }
+
+  /** Returns a check to wait for if the client has yet to try one of several given URLs, or no longer trusts a learned address. */
+  checkBeforeUse(signal: AbortSignal): Promise<void> | null {
+    const { current } = this;
+    const isInDoubt = this.#given.includes(current)
+      ? this.#given.length > 1 && this.#checkedMs === NEVER
+      : this.#silentMs(current) >= TRUST_MS;
+    return isInDoubt ? this.#waitFor(this.#check(current), TRUST_MS, signal) : null;
+  }
+
+  addHeaders(address: string, headers: Headers): void {
+    // A web page gets the list without this header, which would cost it preflights.
+    if (this.#mayLearn && !IS_BROWSER) headers.set(NODES_HEADER, this.#list?.version ?? NO_NODES);
+    if (this.#list !== null && !this.#given.includes(address)) headers.set(CLUSTER_HEADER, this.#list.cluster);
+  }
+
+  noteResponse(address: string, { headers }: Response): void {
+    const list = this.#mayLearn ? parseNodeList(headers.get(NODES_HEADER)) : null;
+    if (list !== null && list.version !== this.#list?.version) this.#adopt(list);
+    this.noteHeard(address);
+  }
+
+  noteHeard(address: string): void {
+    this.#heardMs.set(address, this.#nowMs());
+  }
+
+  /** Gives up the request if its node freezes, until the returned function is called. */
+  watch(address: string, deadline: Deadline, mayArriveLate: boolean): (() => void) | null {
+    // The requests of a Worker cannot share a timer.
+    if (!this.#hasChoice || HAS_ISOLATED_REQUESTS) return null;
+    return this.#open.add({ address, deadline, mayArriveLate, sinceMs: this.#nowMs(), version: this.#version });
+  }
+
+  /** Call it after a request to `address` has failed. The current node may have changed once it resolves. */
+  async noteFailure(address: string, failure: Failure, signal: AbortSignal): Promise<void> {
+    if (address !== this.current || !this.#hasChoice) return;
+    if (failure === "rejected" && this.#nowMs() - this.#checkedMs < CHECK_INTERVAL_MS) return;
+    // A caller with a short timeout of its own never leaves a request open for long enough to show a frozen node.
+    if (failure === "aborted" && this.#silentMs(address) < this.#quietMs) return;
+    await this.#waitFor(this.#check(address), CHECK_WAIT_MS, signal);
+  }
+
+  /** Also resolves once the check has run for `durationMsMax`, or the signal aborts. */
+  async #waitFor({ startMs, done }: Check, durationMsMax: number, signal: AbortSignal): Promise<void> {
+    const waiting = new Deadline(this.#seams.clock, signal);
+    await Promise.race([done, this.#pause(startMs + durationMsMax - this.#nowMs(), waiting.signal)]);
+    waiting.end(true);
+  }
+
+  #pause(delayMs: number, signal: AbortSignal): Promise<void> {
+    return pause(this.#seams.clock, delayMs, signal).catch(() => undefined);
+  }
+
+  #silentMs(address: string): number {
+    return this.#nowMs() - (this.#heardMs.get(address) ?? NEVER);
+  }
+
+  get #hasChoice(): boolean {
+    return this.#addresses.some((address) => address !== this.current);
+  }
+
+  get #quietMs(): number {
+    return Math.max(QUIET_MS_MIN, (this.#list?.failoverTimeoutMs ?? 0) - 1000);
+  }
+
+  #adopt(list: NodeList): void {
+    const listed = list.urls.flatMap((text) => {
+      const url = parseServerUrl(text);
+      return url === null || isDowngrade(this.#given[0], url) ? [] : baseOf(url);
+    });
+    this.#list = list;
+    this.#version = list.version;
+    this.#addresses = [...new Set([...this.#given, ...listed])];
+    for (const address of this.#heardMs.keys()) {
+      if (address !== this.current && !this.#addresses.includes(address)) this.#heardMs.delete(address);
+    }
+  }
+
+  #checkIfQuiet({ address, sinceMs }: OpenRequest): void {
+    const silentMs = IS_BROWSER ? this.#nowMs() - this.#checkedMs : this.#silentMs(address);
+    if (Math.min(silentMs, this.#nowMs() - sinceMs) < this.#quietMs) return;
+    if (IS_BROWSER) void this.#checkMembers();
+    else this.#check(address);
+  }
+
+  /**
+   * A web page does not see where a redirect has led, and its probe may wait behind its own polls for one of six connections. So it asks
+   * any node whether the members have changed, and then repeats the requests that are older than the change.
+   */
+  async #checkMembers(): Promise<void> {
+    this.#checkedMs = this.#nowMs();
+    const status = (await probe(this.#seams, this.#shuffled(this.#addresses)[0] ?? this.current))?.status;
+    if (!status || status.cluster !== this.#list?.cluster) return;
+    this.#version = status.version;
+    this.#open.giveUp(({ version, mayArriveLate }) => mayArriveLate && version !== status.version);
+  }
+
+  #check(address: string): Check {
+    const running = this.#checks.get(address);
+    if (running !== undefined) return running;
+    const isCurrent = address === this.current;
+    const done = this.#leaveIfWorse(address).finally(() => {
+      this.#checks.delete(address);
+      if (isCurrent) this.#checkedMs = this.#nowMs();
+    });
+    const check = { startMs: this.#nowMs(), done };
+    // The requests of a Worker cannot share a promise.
+    if (!HAS_ISOLATED_REQUESTS) this.#checks.set(address, check);
+    return check;
+  }
+
+  async #leaveIfWorse(suspect: string): Promise<void> {
+    if ((await this.#rank(suspect, suspect)) === FIT) return;
+    // The suspect gets a second chance and a head start, in case this process or its network has stalled.
+    const candidates = [suspect, ...this.#shuffled(this.#addresses.filter((address) => address !== suspect))];
+    const decided = new AbortController();
+    const ranks = await Promise.all(
+      candidates.map(async (address, index) => {
+        await this.#pause(index * PROBE_SPACING_MS, decided.signal);
+        const rank = decided.signal.aborted ? USELESS : await this.#rank(address, suspect, decided.signal);
+        if (rank === FIT) decided.abort();
+        return rank;
+      }),
+    );
+    const bestRank = Math.max(...ranks);
+    const best = candidates[ranks.indexOf(bestRank)] ?? suspect;
+    // If nothing responds, the client does not wait at a learned address, which another cluster may get meanwhile.
+    if (this.current === suspect) this.#current = bestRank === USELESS && !this.#given.includes(best) ? undefined : best;
+    if (best !== suspect) this.#open.giveUp((request) => request.address === suspect && this.#isLost(request, ranks[0] === USELESS));
+  }
+
+  /** A request that must not arrive late waits until a node that is silent would have been fenced. An unfit node may still serve it. */
+  #isLost({ sinceMs, mayArriveLate }: OpenRequest, isNodeSilent: boolean): boolean {
+    const ageMs = this.#nowMs() - sinceMs;
+    if (isNodeSilent) return mayArriveLate || ageMs >= this.#quietMs + PROBE_TIMEOUT_MS;
+    return mayArriveLate && ageMs >= this.#quietMs;
+  }
+
+  async #rank(address: string, suspect: string, signal?: AbortSignal): Promise<number> {
+    const result = await probe(this.#seams, address, signal);
+    if (result === null) return USELESS;
+    const isGiven = this.#given.includes(address);
+    // A redirect may have led to a node of 0.11.0, which shows no cluster.
+    const isInUse = address === suspect && (isGiven || (result.status === null && address !== this.current));
+    if (!isInUse && this.#list !== null && result.status?.cluster !== this.#list.cluster)
+      return isGiven && result.isFit ? FALLBACK : USELESS;
+    this.noteHeard(address);
+    return result.isFit ? FIT : UNFIT;
+  }
+
+  #shuffled(addresses: readonly string[]): string[] {
+    const shuffled: string[] = [];
+    for (const address of addresses) {
+      shuffled.splice(shuffled.length === 0 ? 0 : Math.floor(this.#seams.random.fraction() * (shuffled.length + 1)), 0, address);
+    }
+    return shuffled;
+  }
+
+  #nowMs(): number {
+    return this.#seams.clock.monotonicMs();
+  }
+}
