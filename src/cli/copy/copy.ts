@@ -1,7 +1,7 @@
 /** `pico copy`. Prints a report on stdout, and progress and refusals on stderr. */
 
-import { parseServerUrls } from "../../client/nodes/server-urls.ts";
 import { Transport } from "../../client/http/transport.ts";
+import { parseServerUrls } from "../../client/nodes/server-urls.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { MemoryGuard } from "../../domain/memory/memory-guard.ts";
 import type { MemoryLimit } from "../../io/memory-limit.ts";
