@@ -12,11 +12,12 @@ import type { InputFile } from "./file-rewrite.ts";
 import { liveFileCount, type ManifestFile } from "./manifest-list.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import type { TableVersion } from "./table-metadata.ts";
-import { MERGE_FILES_MAX } from "./upkeep.ts";
+import { MERGE_FILES_MAX, type UpkeepLimits } from "./upkeep.ts";
 
 /** Returns the first day whose rows stay. The rows of a day go together, once its last moment is `retentionDays` old. */
-export function firstKeptDay(metadata: Pick<Metadata, "databaseTimeAgoMs">, retentionDays: number): number {
-  return Math.floor(metadata.databaseTimeAgoMs(retentionDays * DAY_MS) / DAY_MS);
+export function firstKeptDay(metadata: Pick<Metadata, "databaseTimeAgoMs">, retentionDays: number, { openDayMs }: UpkeepLimits): number {
+  const lastExpiredDay = Math.floor(metadata.databaseTimeAgoMs((retentionDays + 1) * openDayMs) / DAY_MS);
+  return lastExpiredDay + 1;
 }
 
 /** Returns infinity if the table has no row. */

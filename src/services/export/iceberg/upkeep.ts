@@ -17,7 +17,7 @@ export const MERGE_FILES_MAX = 5000;
 /** The simulator lowers these. */
 export interface UpkeepLimits {
   readonly snapshotsMax: number;
-  /** A day is finished once this much of it has passed, and it has then got no file for `dayQuietMs`. */
+  /** A day is finished once this much of it has passed, and it has then got no file for `dayQuietMs`. A retention counts days of this length. */
   readonly openDayMs: number;
   readonly dayQuietMs: number;
 }
