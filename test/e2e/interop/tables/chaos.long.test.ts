@@ -79,7 +79,7 @@ describeOnPostgres("the table", (server) => {
       await writer.appendDuring(injectFaults(cluster, writer, new SeededRandom(Date.now() % 1_000_000)));
       await flush();
       const [addedFrom, addedAtMs] = [writer.count, Date.now()];
-      await topic.send(settingsRequest(NAME, { columns: ADDED_COLUMNS }), 200);
+      await topic.send(settingsRequest(NAME, { columns: ADDED_COLUMNS, backfill: false }), 200);
       await flush();
       await writer.append();
       await flush();

@@ -24,7 +24,7 @@ export class FileSwitcher extends ClientActor {
     const columns = COLUMN_KINDS.filter(() => this.prng.chance(0.3)).map(
       (kind): TypedColumn => ({ name: `${kind}_field`, type: kind === "decimal" ? DEFAULT_DECIMAL : kind, path: "n" }),
     );
-    const isBackfill = this.prng.pick([true, false, undefined]);
+    const isBackfill = this.prng.chance(0.4) ? undefined : this.prng.chance(0.5);
     await client.ask("set columns", { name: "", detail: name }, (_service, _topics, { files }) =>
       files.setColumns(name, columns, isBackfill),
     );
