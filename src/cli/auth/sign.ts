@@ -82,7 +82,7 @@ async function sign({ operands, values, self }: CommandCall): Promise<number> {
     ops.length === 0 || ops.includes("read") || ops.includes("view")
       ? { offset: settings.protocol === "ds" ? "-1" : undefined, live: "sse" }
       : {};
-  const base = transport.address;
+  const base = transport.linkBase;
   const url = isUrl && name !== undefined ? base + withQuery(pathOf(name), { ...events, access_token: accessTokenOf(signed) }) : undefined;
   await printLines(self, [values.isOn("--json") ? JSON.stringify({ ...signed, url }) : (url ?? signed.token)]);
   return 0;

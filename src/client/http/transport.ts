@@ -190,7 +190,12 @@ export class Transport {
     return this.#nodes.current;
   }
 
-  /** The origin of that URL, which errors give as their `address`. */
+  /** The URL for links that others follow. It is never a learned one, which they may be unable to reach. */
+  get linkBase(): string {
+    return this.#nodes.bestGiven;
+  }
+
+  /** The origin of `address`, which errors give as their `address`. */
   get origin(): string {
     return new URL(this.address).origin;
   }

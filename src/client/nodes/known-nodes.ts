@@ -72,6 +72,11 @@ export class KnownNodes {
     return this.#current;
   }
 
+  /** The given URL that is most likely to work. */
+  get bestGiven(): string {
+    return this.#given.includes(this.current) ? this.current : this.#given[0];
+  }
+
   /** Returns the address to which a URL belongs. */
   addressOf(url: string): string {
     return this.#addresses.find((address) => url.startsWith(`${address}/`)) ?? new URL(url).origin;

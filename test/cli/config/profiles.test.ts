@@ -210,3 +210,13 @@ test("a token in the wrong place, or in the environment, is never printed", asyn
     expect([line, output + errors]).toEqual([line, expect.not.stringContaining(SECRET)]);
   }
 });
+
+test.each([
+  ["stream", "https://b.test/", true],
+  ["stream", "https://b.test,https://a.test", true],
+  ["stream", "https://a.test,https://c.test", false],
+  ["admin", "https://b.test:9090", true],
+  ["admin", "https://c.test:9090", false],
+] as const)("the token of a profile with two endpoints goes to the %s listener at %s: %p", (listener, endpoint, expected) => {
+  expect(isProfileTarget({ ...EMPTY_PROFILE, endpoint: "https://a.test,https://b.test" }, { listener, endpoint })).toBe(expected);
+});

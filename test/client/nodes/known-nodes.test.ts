@@ -161,6 +161,19 @@ test("a caller that aborts each call after a second gets past a frozen node", as
   expect(["b", "c"]).toContain(outcomes.at(-1) as string);
 });
 
+test("links have a given URL that works, and never a learned one", async () => {
+  for (const [url, expected] of [
+    [["a", "b"], "http://b"],
+    [["a"], "http://a"],
+  ] as const) {
+    const stage = new Stage(1, url);
+    await stage.call(REQUESTS.read);
+    stage.apply({ set: { a: "dead", c: "dead" } });
+    await stage.call(REQUESTS.read);
+    expect([stage.transport.address, stage.transport.linkBase]).toEqual(["http://b", expected]);
+  }
+});
+
 test("the URLs may be separated by commas, and must have the same scheme and path", () => {
   expect(new Transport({ url: "http://a/x,y/, http://b/x,y" }, picoError).base).toBe("http://a/x,y");
   expect(() => new PicoClient({ url: ["https://a", "http://b"] })).toThrow("differ in their scheme or path");
