@@ -6,7 +6,7 @@ import functools
 import math
 import os
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -41,7 +41,8 @@ class Client:
     Create one when the program starts, and share it. It is safe to use from any thread or event loop, and in the children of a `fork`.
 
     Args:
-        url: The Pico listener of a node, or a load balancer in front of several.
+        url: The Pico listener of a node, or a load balancer in front of several. Once the client has reached a cluster, it goes on at
+            another node if its own fails. To start while a node is down, pass a list of URLs, or a text with commas between them.
         token: A token, or a function that returns the current one. The function is called for every request, from any thread. If it raises,
             the request is retried as in an outage, and finally fails with the code `token_failed`.
         timeout: How long a request waits for its response. The default is 30 s, but reads, sends and appends first get 12 s and then
@@ -59,7 +60,7 @@ class Client:
 
     def __init__(
         self,
-        url: str = "http://127.0.0.1:4437",
+        url: str | Sequence[str] = "http://127.0.0.1:4437",
         token: str | Callable[[], str] | None = None,
         *,
         timeout: Seconds | None = None,
@@ -140,7 +141,7 @@ class Client:
 
         Args:
             ttl: How long the URL is valid, a day at most.
-            public_url: The server's URL as the page reaches it, if that is not the client's.
+            public_url: The server's URL as the page reaches it. The default is the one that the client currently uses.
         """
         return sign_event_stream_url(self._transport, name, ttl, public_url)
 

@@ -158,5 +158,5 @@ class ResultWaits:
     def _request_batch(self, queue: str, refs: list[str]) -> list[Document]:
         body = encode_json({"requests": [{"ref": ref} for ref in refs]})
         path = f"{queue_path(queue)}/results"
-        request = Request("POST", path, body, JSON_HEADERS, wait=BATCH_WAIT_SECONDS, timeout=BATCH_TIMEOUT_SECONDS)
+        request = Request("POST", path, body, JSON_HEADERS, wait=BATCH_WAIT_SECONDS, timeout=BATCH_TIMEOUT_SECONDS, may_arrive_late=True)
         return list(self._transport.attempt(request).document("responses")["responses"])

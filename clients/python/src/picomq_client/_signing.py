@@ -9,7 +9,8 @@ from ._durations import DAY, Seconds, checked_seconds
 from ._errors import PicoError
 from ._http.error_responses import is_auth_off
 from ._http.messages import JSON_HEADERS, Request
-from ._http.transport import Transport, checked_url
+from ._http.transport import Transport
+from ._http.urls import checked_url
 from ._json import encode_json
 from ._log import log
 from ._paths import query, stream_name, stream_path
@@ -24,7 +25,7 @@ _warned_transports: weakref.WeakSet[Transport] = weakref.WeakSet()
 
 def sign_event_stream_url(transport: Transport, name: str, ttl: Seconds, public_url: str | None) -> str:
     name = stream_name(name)
-    base = transport.url if public_url is None else checked_url(public_url)
+    public_base = None if public_url is None else checked_url(public_url)
     body = encode_json({"streams": [name], "ops": ["view"], "ttlSeconds": math.ceil(checked_seconds("ttl", ttl, 1, DAY))})
     request = Request("POST", "/_sys/sign", body, JSON_HEADERS, may_arrive_late=True)
     try:
@@ -34,7 +35,7 @@ def sign_event_stream_url(transport: Transport, name: str, ttl: Seconds, public_
             raise
         _warn_if_auth_is_expected(transport)
         token = None
-    return base + stream_path(name) + query({"live": "sse", "access_token": token})
+    return (public_base or transport.current_url) + stream_path(name) + query({"live": "sse", "access_token": token})
 
 
 def _warn_if_auth_is_expected(transport: Transport) -> None:

@@ -66,6 +66,13 @@ class Node:
         self._process.send_signal(signal_number)
         self._process.wait(WAIT_SECONDS_MAX)
 
+    def send_signal(self, signal_number):
+        self._process.send_signal(signal_number)
+
+    def listed_nodes(self):
+        """Returns the URLs that it names to a new client."""
+        return self.request("GET", "/_sys/queues", headers={"pico-nodes": "none"}).headers.get("pico-nodes", "").split()[3:]
+
     def request(self, method, path, document=None, *, body=None, headers=None):
         """Sends a request without the client under test. Returns the response, which must be a success."""
         body = body if document is None else json.dumps(document)

@@ -15,6 +15,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+from .._http.nodes.known_lists import lists_as_environment
 from .._log import log
 from .._worker import supervisor_link
 from .._worker.command_defaults import command_defaults
@@ -136,7 +137,7 @@ class _Restart:
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
         try:
             os.chdir(self._directory)
-            os.execve(sys.executable, own_command_line(), self._environment)
+            os.execve(sys.executable, own_command_line(), {**self._environment, **lists_as_environment()})
         except OSError as error:
             os.write(2, f"the worker cannot be restarted: {error}\n".encode())
             os._exit(1)

@@ -15,8 +15,9 @@ import time
 from collections.abc import Sequence
 from typing import cast
 
+from .._http.nodes.known_lists import import_list, lists_as_environment
 from .._log import log
-from .._worker.supervisor_link import ProcessState
+from .._worker.supervisor_link import NODES_PREFIX, ProcessState
 
 #: Tells a worker process the id of its supervisor, and the pipe for its reports.
 SUPERVISOR_VARIABLE = "PICOMQ_WORKER_SUPERVISOR"
@@ -50,7 +51,7 @@ class WorkerProcess:
             self._process = subprocess.Popen(
                 command,
                 cwd=directory,
-                env={**os.environ, SUPERVISOR_VARIABLE: f"{os.getpid()} {report_writer}"},
+                env={**os.environ, **lists_as_environment(), SUPERVISOR_VARIABLE: f"{os.getpid()} {report_writer}"},
                 stdin=subprocess.DEVNULL,
                 pass_fds=(report_writer, lifeline_reader),
                 start_new_session=True,
@@ -105,8 +106,11 @@ class WorkerProcess:
 
     def _read_reports(self) -> None:
         with contextlib.suppress(BlockingIOError):
-            if reports := os.read(self._reports, READ_BYTES).decode().splitlines():
-                state, is_retiring, last_jobs_share, seconds = reports[-1].split()
+            for report in os.read(self._reports, READ_BYTES).decode().splitlines():
+                if report.startswith(NODES_PREFIX):
+                    import_list(report.removeprefix(NODES_PREFIX))
+                    continue
+                state, is_retiring, last_jobs_share, seconds = report.split()
                 self.is_retiring = is_retiring == "True"
                 self.last_jobs_share = float(last_jobs_share)
                 self.state = cast(ProcessState, state)

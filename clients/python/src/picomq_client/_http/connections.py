@@ -1,6 +1,6 @@
 """The connections of one process, on urllib3.
 
-This adds two things that urllib3 lacks: a request can be cancelled while it waits, and a failed one says whether it was sent.
+This adds two things that urllib3 lacks: another thread can end a request that waits, and a failed one says whether it was sent.
 """
 
 from __future__ import annotations
@@ -8,10 +8,13 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import functools
+import http.client
+import math
 import socket
+import threading
+import time
 import urllib.parse
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
 from typing import Any
 
 import urllib3
@@ -28,7 +31,8 @@ IDLE_CONNECTIONS_MAX = 1024
 HOSTS_MAX = 100
 #: A host that has vanished must not hold a request for the whole of its timeout.
 CONNECT_SECONDS_MAX = 5
-SMALL_BODY_BYTES_MAX = 64 * 1024
+#: A longer response is read in parts of this size.
+PART_BYTES = 64 * 1024
 
 
 class ConnectionFailure(Exception):
@@ -42,45 +46,86 @@ class ConnectionFailure(Exception):
         self.is_from_proxy = isinstance(cause, urllib3.exceptions.ProxyError)
 
 
-@dataclass
-class _Attempt:
-    #: Whether any of the request may have left the machine.
-    has_sent: bool = False
+class Attempt:
+    """One request on one connection."""
+
+    def __init__(self) -> None:
+        #: Whether any of the request may have left the machine.
+        self.has_sent = False
+        #: The monotonic time at which the latest part of a long response has arrived.
+        self.received_at = -math.inf
+        self.is_given_up = False
+        #: It keeps another thread from ending a later request on the same connection.
+        self._lock = threading.Lock()
+        self._socket: Any = None
+
+    def give_up(self) -> None:
+        """Makes the request fail, unless it has its response. Any thread may call it."""
+        with self._lock:
+            self.is_given_up = True
+            if self._socket is not None:
+                # The `shutdown` of a TLS socket would also discard state that the blocked thread is using.
+                with contextlib.suppress(OSError):
+                    socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+
+    def use_socket(self, connection_socket: object) -> None:
+        with self._lock:
+            if self.is_given_up:
+                raise ConnectionAbortedError
+            # TLS through a proxy wraps the socket once more.
+            self._socket = getattr(connection_socket, "socket", connection_socket)
+
+    def release_socket(self) -> None:
+        with self._lock:
+            self._socket = None
 
 
 #: urllib3 passes nothing from a request to its connection. A thread-local value would be shared by gevent's greenlets, and with a request
 #: that a signal handler makes in the middle of another.
-_current_attempt: contextvars.ContextVar[_Attempt] = contextvars.ContextVar("picomq_attempt")
+_current_attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("picomq_attempt")
+
+
+class _Response(http.client.HTTPResponse):
+    def read(self, amt: int | None = None) -> bytes:
+        """Notes the progress of a long download, so that a slow link is not taken for a frozen node."""
+        if amt is not None or self.isclosed() or (self.length is not None and self.length <= PART_BYTES):
+            return super().read(amt)
+        attempt = _current_attempt.get()
+        parts = []
+        while part := super().read(PART_BYTES):
+            parts.append(part)
+            attempt.received_at = time.monotonic()
+        if self.length:
+            raise http.client.IncompleteRead(b"".join(parts), self.length)
+        return b"".join(parts)
 
 
 class _CancellableConnection(HTTPConnection):
+    response_class = _Response
+
+    def connect(self) -> None:
+        # urllib3's own timeout for connecting would apply to the upload too.
+        timeout: Any = self.timeout
+        self.timeout = min(timeout, CONNECT_SECONDS_MAX)
+        try:
+            super().connect()
+        finally:
+            self.timeout = timeout
+
     def request(self, *args: Any, **kwargs: Any) -> None:
         if self.sock is None:
             self.connect()
-        with self._cancellable():
-            _current_attempt.get().has_sent = True
-            super().request(*args, **kwargs)
+        attempt = _current_attempt.get()
+        attempt.use_socket(self.sock)
+        attempt.has_sent = True
+        super().request(*args, **kwargs)
 
     def getresponse(self) -> Any:
-        with self._cancellable():
+        try:
             return super().getresponse()
-
-    @contextlib.contextmanager
-    def _cancellable(self) -> Iterator[None]:
-        scope = current_scope()
-        if scope is None:
-            yield
-            return
-        # TLS through a proxy wraps the socket once more.
-        raw_socket: Any = getattr(self.sock, "socket", self.sock)
-
-        def wake_thread() -> None:
-            # The `shutdown` of a TLS socket would also discard state that the blocked thread is using.
-            with contextlib.suppress(OSError):
-                socket.socket.shutdown(raw_socket, socket.SHUT_RDWR)
-
-        with scope.on_cancel(wake_thread):
-            yield
+        finally:
+            # urllib3 has read the body, and puts the connection back into the pool next.
+            _current_attempt.get().release_socket()
 
 
 class _CancellableTlsConnection(_CancellableConnection, HTTPSConnection):
@@ -117,22 +162,22 @@ class Connections:
         self._managers_by_origin: dict[tuple[str, str], urllib3.PoolManager] = {}
 
     def send(
-        self, method: str, url: str, headers: Mapping[str, str], body: bytes | ChunkedBody | None, timeout: float
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | ChunkedBody | None, timeout: float, attempt: Attempt
     ) -> urllib3.BaseHTTPResponse:
         """Makes one attempt, and reads the whole response. It follows no redirect, because urllib3 would drop the token."""
-        # urllib3 applies the timeout for connecting to the upload too.
-        is_large = body is not None and len(body) > SMALL_BODY_BYTES_MAX
-        timeouts = urllib3.Timeout(connect=timeout if is_large else min(timeout, CONNECT_SECONDS_MAX), read=timeout)
-        attempt = _Attempt()
+        scope = current_scope()
         reset_token = set_variable(_current_attempt, attempt)
         try:
-            return self._manager_for(url).urlopen(method, url, headers=headers, body=body, timeout=timeouts, redirect=False, retries=False)
+            with contextlib.nullcontext() if scope is None else scope.on_cancel(attempt.give_up):
+                manager = self._manager_for(url)
+                return manager.urlopen(method, url, headers=headers, body=body, timeout=timeout, redirect=False, retries=False)
         except (urllib3.exceptions.HTTPError, OSError) as error:
-            scope = current_scope()
             if scope is not None:
                 scope.raise_if_cancelled()
-            raise ConnectionFailure(error, attempt.has_sent) from None
+            cause = ConnectionAbortedError("the node has stopped responding") if attempt.is_given_up else error
+            raise ConnectionFailure(cause, attempt.has_sent) from None
         finally:
+            attempt.release_socket()
             reset_variable(_current_attempt, reset_token)
 
     def close(self) -> None:

@@ -38,10 +38,17 @@ class Request:
     may_leave_cluster: bool = False
     #: Gives the request a short first timeout, as reads and a producer's requests always have.
     may_arrive_late: bool = False
+    #: Turns the short first timeout off, for a request whose own `timeout` allows for a slow upload.
+    keeps_timeout: bool = False
 
     @property
     def is_write(self) -> bool:
         return self.method not in ("GET", "HEAD")
+
+    @property
+    def is_harmless_if_late(self) -> bool:
+        """A late delete, change of settings or redrive could undo later work. A read or a write with a producer's sequence cannot."""
+        return self.may_arrive_late or not self.is_write or "pico-producer-id" in self.headers
 
 
 @dataclass(frozen=True)

@@ -21,6 +21,8 @@ PAUSE_SECONDS_MAX = 1.0
 #: A stopping node asks for a second, the least that `Retry-After` can say, but another node usually has its streams much sooner. So for
 #: this long, only the backoff applies.
 HANDOVER_SECONDS = 4.0
+#: For that long, the pause after a broken connection or a stopping node also stops growing at this failure, which has 0.1 to 0.2 s.
+HANDOVER_FAILURES_MAX = 3
 #: A shorter outage, such as a failover, is not worth a warning.
 QUIET_SECONDS = 2.0
 WARNING_INTERVAL_SECONDS = 60.0
@@ -43,8 +45,10 @@ def backoff(failures: int) -> float:
 
 
 def pause_after(error: PicoError, failures: int, failing_seconds: float) -> float:
-    may_hurry = is_node_stopping(error) and failing_seconds < HANDOVER_SECONDS
-    return backoff(failures) + (0 if may_hurry else _retry_after(error))
+    is_node_gone = error.code == "transport" or is_node_stopping(error)
+    if is_node_gone and failing_seconds < HANDOVER_SECONDS:
+        return backoff(min(failures, HANDOVER_FAILURES_MAX))
+    return backoff(failures) + _retry_after(error)
 
 
 class Retries:

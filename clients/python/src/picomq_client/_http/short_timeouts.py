@@ -18,6 +18,7 @@ from dataclasses import dataclass
 
 from .connections import ConnectionFailure
 from .messages import Request
+from .urls import without_query
 
 #: A node holds a request for up to 10 s while its stream moves or fails over.
 RESPONSE_SECONDS = 12.0
@@ -70,12 +71,10 @@ class ShortTimeouts:
 
 
 def _key_of(request: Request, url: str) -> str | None:
-    """Returns what the attempts of one request have in common, or None if the request must not arrive late.
+    """Returns what the attempts of one request have in common, or None if the request gets no short timeout.
 
     It includes the URL, because a quick redirect says nothing about its target. That URL's query may change with each retry.
     """
-    target = url.partition("?")[0]
-    producer_id = request.headers.get("pico-producer-id")
-    if producer_id is not None:
-        return f"{target} {producer_id}"
-    return f"{target} {request.path}" if request.may_arrive_late or not request.is_write else None
+    if request.keeps_timeout or not request.is_harmless_if_late:
+        return None
+    return f"{without_query(url)} {request.headers.get('pico-producer-id', request.path)}"

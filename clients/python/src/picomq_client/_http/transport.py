@@ -1,4 +1,4 @@
-"""Sends requests to the server, with the token, and follows a cluster's redirects to the owner of a stream."""
+"""Sends requests to the current node, with the token, and follows a cluster's redirects to the owner of a stream."""
 
 from __future__ import annotations
 
@@ -8,18 +8,22 @@ import functools
 import re
 import ssl
 import urllib.parse
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from typing import TypeVar
 
 from .._concurrency.per_process import PerProcess
+from .._concurrency.scope import Aborted
 from .._errors import PicoError
-from .connections import ConnectionFailure, Connections
+from .connections import Attempt, ConnectionFailure, Connections
 from .error_responses import error_of
 from .messages import Request, Response
+from .nodes.known_lists import known_list_of
+from .nodes.navigator import Navigator
 from .retries import Retries, RetryRule, retrying_for
 from .short_timeouts import ShortTimeouts
 from .tls import TlsOptions
 from .tls_remedies import tls_remedy
+from .urls import checked_urls, names_server, server_url_of, without_query
 
 T = TypeVar("T")
 
@@ -34,7 +38,7 @@ PRINTABLE_ASCII = re.compile(r"[!-~]+")
 class Transport:
     def __init__(
         self,
-        url: str,
+        url: str | Sequence[str],
         token: Token,
         *,
         timeout: float | None,
@@ -43,7 +47,9 @@ class Transport:
         ca_file: str | None,
         proxy: str | None,
     ) -> None:
-        self.url = checked_url(url)
+        self.urls = checked_urls(url)
+        #: Identifies the server, in messages and among clients. Requests go to `current_url`.
+        self.url = ",".join(self.urls)
         self.timeout = TIMEOUT_SECONDS_DEFAULT if timeout is None else timeout
         #: None if the caller has chosen a timeout, or if no retry would follow a short one.
         self._short_timeouts = ShortTimeouts(retry_for) if timeout is None and retry_for > 0 else None
@@ -52,7 +58,12 @@ class Transport:
         self._token = token if token is None or callable(token) else _checked_token(token)
         self._tls = TlsOptions(ssl_context, ca_file)
         self._connections = PerProcess(functools.partial(Connections, self._tls, proxy))
+        self._navigator = Navigator(self.urls, known_list_of(self.urls, self._tls, proxy), self._connections)
         self._retries = Retries(self.url)
+
+    @property
+    def current_url(self) -> str:
+        return self._navigator.current
 
     @property
     def has_token(self) -> bool:
@@ -82,22 +93,64 @@ class Transport:
 
     def send_to_store(self, request: Request, url: str) -> Response:
         """Makes one attempt at a signed URL of the object store, without the token. Returns the response, whatever its status."""
-        return self._send(request, url, None)
+        try:
+            return self._send(request, url, request.headers, Attempt())
+        except ConnectionFailure as failure:
+            raise _error_of_failure(request, url, failure, self._tls) from None
 
     def _follow_redirects(self, request: Request, token: str | None) -> Response:
-        url = self.url + request.path
-        for _ in range(REDIRECTS_MAX + 1):
-            response = self._send(request, url, token)
-            if 200 <= response.status < 300:
-                return response
-            if response.status not in REDIRECT_STATUSES:
-                raise error_of(response, has_token=token is not None)
+        response = self._send_to_current_node(request, token)
+        redirect_count = 0
+        while response.status in REDIRECT_STATUSES:
             if request.may_leave_cluster:
                 token = None
             url = _redirect_target(response, has_token=token is not None)
-        # Nodes disagree about the owner for a moment while a stream moves.
-        message = f"{request.method} {_without_query(url)}: more than {REDIRECTS_MAX} redirects"
-        raise PicoError(message, code="redirect", is_write=request.is_write, is_temporary=True)
+            redirect_count += 1
+            if redirect_count > REDIRECTS_MAX:
+                # Nodes disagree about the owner for a moment while a stream moves.
+                message = f"{request.method} {without_query(url)}: more than {REDIRECTS_MAX} redirects"
+                raise PicoError(message, code="redirect", is_write=request.is_write, is_temporary=True)
+            response = self.send_to_store(request, url) if request.may_leave_cluster else self._send_to_owner(request, url, token)
+        if not 200 <= response.status < 300:
+            raise error_of(response, has_token=token is not None)
+        return response
+
+    def _send_to_current_node(self, request: Request, token: str | None) -> Response:
+        """A request that has not left the machine goes on to the next current node. That is safe for any kind, and is no retry."""
+        failed_nodes: list[str] = []
+        while True:
+            node = self._navigator.choose()
+            url = node + request.path
+            try:
+                return self._send_to_node(request, node, url, token)
+            except Aborted:
+                self._navigator.note_cancel(node)
+                raise
+            except ConnectionFailure as failure:
+                failed_nodes.append(node)
+                self._navigator.note_failure(node)
+                if failure.was_sent or self._navigator.current in failed_nodes:
+                    raise _error_of_failure(request, url, failure, self._tls) from None
+
+    def _send_to_owner(self, request: Request, url: str, token: str | None) -> Response:
+        """After a failure, the retry asks the current node again, which knows the next owner."""
+        try:
+            return self._send_to_node(request, server_url_of(url, request.path), url, token)
+        except ConnectionFailure as failure:
+            raise _error_of_failure(request, url, failure, self._tls) from None
+
+    def _send_to_node(self, request: Request, node: str, url: str, token: str | None) -> Response:
+        headers = {**request.headers, **self._navigator.headers_for(node)}
+        if token is not None:
+            headers["authorization"] = f"Bearer {token}"
+        attempt = Attempt()
+        watched = self._navigator.begin(node, attempt, is_harmless_if_late=request.is_harmless_if_late)
+        try:
+            response = self._send(request, url, headers, attempt)
+        finally:
+            self._navigator.end(watched)
+        self._navigator.note_response(node, response.status, response.headers)
+        return response
 
     def _current_token(self, request: Request) -> str | None:
         if not callable(self._token):
@@ -110,19 +163,16 @@ class Transport:
             raise PicoError(message, code="token_failed", is_write=request.is_write, is_temporary=True) from error
         return _checked_token(token)
 
-    def _send(self, request: Request, url: str, token: str | None) -> Response:
-        headers = request.headers if token is None else {**request.headers, "authorization": f"Bearer {token}"}
+    def _send(self, request: Request, url: str, headers: Mapping[str, str], attempt: Attempt) -> Response:
+        """Raises `ConnectionFailure` if there is no response."""
         full_timeout = min(self.timeout, request.timeout or self.timeout)
         timing = contextlib.nullcontext(full_timeout) if self._short_timeouts is None else self._short_timeouts.attempt(request, url)
-        try:
-            with timing as short_timeout:
-                timeout = request.wait + min(short_timeout, full_timeout)
-                response = self._connections.get().send(request.method, url, headers, request.body, timeout)
-        except ConnectionFailure as failure:
-            raise _error_of_failure(request, url, failure, self._tls) from None
+        with timing as short_timeout:
+            timeout = request.wait + min(short_timeout, full_timeout)
+            response = self._connections.get().send(request.method, url, headers, request.body, timeout, attempt)
         self._retries.note_response()
         response_headers = {name.lower(): value for name, value in response.headers.items()}
-        return Response(request, _without_query(url), response.status, response_headers, response.data)
+        return Response(request, without_query(url), response.status, response_headers, response.data)
 
 
 def _error_of_failure(request: Request, url: str, failure: ConnectionFailure, tls: TlsOptions) -> PicoError:
@@ -133,7 +183,7 @@ def _error_of_failure(request: Request, url: str, failure: ConnectionFailure, tl
     problem = str(failure) if remedy is None else f"{failure}; {remedy}"
     place = " at the proxy" if failure.is_from_proxy else ""
     return PicoError(
-        f"{request.method} {_without_query(url)} failed{place}: {problem}",
+        f"{request.method} {without_query(url)} failed{place}: {problem}",
         code="transport",
         is_write=request.is_write,
         outcome_unknown=request.is_write and failure.was_sent,
@@ -150,7 +200,7 @@ def _redirect_target(response: Response, has_token: bool) -> str:
     if location is None:
         raise refusal("the redirect has no Location header")
     target = urllib.parse.urlsplit(urllib.parse.urljoin(response.url, location))
-    if not _names_server(target) or target.username is not None:
+    if not names_server(target) or target.username is not None:
         raise refusal("the redirect does not lead to the URL of a server")
     if not has_token:
         return target.geturl()
@@ -159,30 +209,6 @@ def _redirect_target(response: Response, has_token: bool) -> str:
     # A node adds a token of its own for clients that drop the header. It does not belong in the logs of proxies.
     parameters = [parameter for parameter in target.query.split("&") if not parameter.startswith("access_token=")]
     return target._replace(query="&".join(parameters)).geturl()
-
-
-def _without_query(url: str) -> str:
-    """The query of a redirect's target may hold a signature."""
-    return url.partition("?")[0]
-
-
-def _names_server(url: urllib.parse.SplitResult) -> bool:
-    try:
-        return url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0
-    except ValueError:
-        return False
-
-
-def checked_url(url: str) -> str:
-    expected = "pass a URL such as http://127.0.0.1:4437"
-    if not isinstance(url, str):
-        raise TypeError(f"the server's URL is {url!r}; {expected}")
-    parts = urllib.parse.urlsplit(url.strip())
-    if "@" in url:
-        raise ValueError("the server's URL has a user name or a password; leave them out, and pass a token")
-    if not _names_server(parts) or parts.query or parts.fragment:
-        raise ValueError(f"invalid server URL {_without_query(url)!r}: {expected}")
-    return parts.geturl().rstrip("/")
 
 
 def _checked_token(token: str) -> str | None:

@@ -3,6 +3,8 @@
 Each report is a line with the process's state, whether it is retiring, the share of its slots that its last jobs use, and the seconds
 without a further report after which the supervisor should kill it. That limit is for a handler that hangs while it holds the GIL, as a
 regular expression can. Nothing else in its process runs then.
+
+A line that begins with `nodes` has a cluster's list of nodes instead. A replacement needs that if the node at its own URL has died.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ import threading
 from collections.abc import Iterator
 from typing import Literal
 
+from .._http.nodes.known_lists import export_lists
+
 #: `idle`: no worker is running, as during the import. `working`: one is, so an exit may cut jobs off. `stopped`: a signal or `stop` has
 #: ended its work. `spent`: it has run its `--jobs-per-process`. `done`: its work has ended by itself, as with `until_empty`. `failed`: its
 #: work has raised an exception.
@@ -21,6 +25,7 @@ ProcessState = Literal["idle", "working", "stopped", "spent", "done", "failed"]
 
 #: After its work, a process has this long for its exit handlers. Python would wait forever for a thread pool with a call that hangs.
 EXIT_SECONDS_MAX = 10
+NODES_PREFIX = "nodes "
 
 
 class SupervisorLink:
@@ -45,6 +50,7 @@ class SupervisorLink:
         self._ending: Literal["done", "failed"] | None = None
         self._is_end_reported = False
         self._has_worker_failed = False
+        self._reported_lists: list[str] = []
 
     @contextlib.contextmanager
     def running_worker(self, silence_seconds_max: float) -> Iterator[None]:
@@ -86,6 +92,7 @@ class SupervisorLink:
 
     def report(self) -> None:
         with self._lock:
+            self._report_new_lists()
             must_exit = self.must_exit or self.jobs_left == 0
             if must_exit and self._is_end_reported:
                 # The time for the exit runs out even if the program calls `work` again.
@@ -99,6 +106,11 @@ class SupervisorLink:
                 self._is_end_reported = True
                 self._write(self._final_state(), EXIT_SECONDS_MAX)
 
+    def _report_new_lists(self) -> None:
+        lists = export_lists()
+        if all(self._write_line(NODES_PREFIX + line) for line in lists if line not in self._reported_lists):
+            self._reported_lists = lists
+
     def _final_state(self) -> ProcessState:
         if self._ending == "failed" or self.was_interrupted or (self._ending is None and self._has_worker_failed):
             return "failed"
@@ -108,10 +120,15 @@ class SupervisorLink:
 
     def _write(self, state: ProcessState, silence_seconds_max: float) -> None:
         last_jobs_share = self._busy_slot_count / self.slot_count if self.jobs_left == 0 else 0
-        line = f"{state} {self.is_retiring} {last_jobs_share} {silence_seconds_max}\n"
-        # The pipe is full if the supervisor is suspended, and closed if it has died.
-        with contextlib.suppress(BlockingIOError, BrokenPipeError):
-            os.write(self._pipe, line.encode())
+        self._write_line(f"{state} {self.is_retiring} {last_jobs_share} {silence_seconds_max}")
+
+    def _write_line(self, line: str) -> bool:
+        """Returns False if the pipe is full because the supervisor is suspended, or closed because it has died."""
+        try:
+            os.write(self._pipe, f"{line}\n".encode())
+        except (BlockingIOError, BrokenPipeError):
+            return False
+        return True
 
 
 #: By process id, because a child that a handler forks has no supervisor.

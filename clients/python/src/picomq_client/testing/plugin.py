@@ -78,9 +78,12 @@ def _reject_other_servers(config: pytest.Config, patch: pytest.MonkeyPatch) -> N
     patterns = [pattern.rstrip("/") for pattern in config.getini("picomq_allowed_urls")]
     attempt = Transport.attempt
 
+    def is_allowed(url: str) -> bool:
+        return url in started_urls or url in patterns or any(fnmatch.fnmatch(url, pattern) for pattern in patterns)
+
     def checked_attempt(transport: Transport, request: Request) -> Response:
-        url = transport.url
-        if url in started_urls or url in patterns or any(fnmatch.fnmatch(url, pattern) for pattern in patterns):
+        url = next((each for each in transport.urls if not is_allowed(each)), None)
+        if url is None:
             return attempt(transport, request)
         raise RuntimeError(
             f"{url} is not a test node; create the Client with os.environ[{variable!r}] and do not override that variable, "
