@@ -119,6 +119,8 @@ export class FieldFinder {
   hasRepeatedField = false;
   /** Whether the latest `find` failed at `depthMax`. */
   isTooDeep = false;
+  /** Whether the latest text had a byte order mark or a bare `NaN` or `Infinity`, which JSON does not allow. */
+  hasExtension = false;
   #lastIrregularAt = NONE;
   /** How many arrays enclose the current value. */
   #arrayDepth = 0;
@@ -151,7 +153,9 @@ export class FieldFinder {
     this.#arrayDepth = 0;
     this.hasRepeatedField = false;
     this.isTooDeep = false;
-    const start = skipSpace(text, codeAt(text, 0) === BYTE_ORDER_MARK ? 1 : 0);
+    const hasMark = codeAt(text, 0) === BYTE_ORDER_MARK;
+    this.hasExtension = hasMark;
+    const start = skipSpace(text, hasMark ? 1 : 0);
     const end = this.#entersArrays || codeAt(text, start) === OPEN_BRACE ? this.#skipValue(text, start, this.#root, 0) : NONE;
     return end !== NONE && skipSpace(text, end) === text.length;
   }
@@ -229,6 +233,7 @@ export class FieldFinder {
     if (code === OPEN_BRACKET) return this.#skipArray(text, at, this.#entersArrays ? node : null, depth + 1);
     const word = code === LOWER_T ? "true" : code === LOWER_F ? "false" : "null";
     if (text.startsWith(word, at)) return at + word.length;
+    this.hasExtension = true;
     return this.#skipIrregular(NOT_FINITE, text, at);
   }
 

@@ -48,6 +48,15 @@ export class RecordFields {
   read(json: string, invalid: InvalidValue): KeyAndTime {
     const isObject = this.#finder.find(json);
     if (this.#finder.isTooDeep) throw invalid(`is nested more than ${JSON_DEPTH_MAX} levels deep`);
+    return this.#readFound(json, isObject, invalid);
+  }
+
+  /** Like `read` for any text. Returns null unless it is a valid JSON object. */
+  readIfValid(text: string, invalid: InvalidValue): KeyAndTime | null {
+    return this.#finder.find(text) && !this.#finder.hasExtension ? this.#readFound(text, true, invalid) : null;
+  }
+
+  #readFound(json: string, isObject: boolean, invalid: InvalidValue): KeyAndTime {
     const key = this.#key;
     const time = this.#time;
     return {

@@ -12,10 +12,13 @@ import { BYTE_ORDER_MARK, startOfJson } from "./json-split.ts";
 /** `number` counts from 1: the lines of the body, including blank ones, or else its values. */
 export type OnValue = (start: number, end: number, number: number) => void;
 
-export type ValueFinder = (body: Uint8Array, onValue: OnValue) => Steps<void>;
+/** Is asked about a line just before that is checked and reported. True saves the check, for a caller that parses the line anyway. */
+export type IsKnownValid = (start: number, end: number, number: number) => boolean;
+
+export type ValueFinder = (body: Uint8Array, onValue: OnValue, isKnownValid?: IsKnownValid) => Steps<void>;
 
 /** Reports each line that is not blank, without its line ending. A byte order mark is left out too, also where files were concatenated. */
-export function* findLines(body: Uint8Array, onValue: OnValue): Steps<void> {
+export function* findLines(body: Uint8Array, onValue: OnValue, isKnownValid?: IsKnownValid): Steps<void> {
   const isAllUtf8 = isUtf8(body);
   let number = 0;
   let start = 0;
@@ -37,8 +40,10 @@ export function* findLines(body: Uint8Array, onValue: OnValue): Steps<void> {
       throw invalidBody(`line ${number} is not UTF-8, as JSON must be; convert it from its encoding, such as UTF-16 or Latin-1, to UTF-8`);
     }
     if (skipSpace(body, start, end) < end) {
-      scanner.restart(start, end);
-      while (!scanner.step()) yield;
+      if (isKnownValid?.(start, end, number) !== true) {
+        scanner.restart(start, end);
+        while (!scanner.step()) yield;
+      }
       onValue(start, end, number);
     }
     if (next < pauseAt) continue;

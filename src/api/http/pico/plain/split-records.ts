@@ -7,8 +7,16 @@ import { utf8Decoder, utf8Encoder } from "../../../../lib/bytes.ts";
 import { OPEN_BRACKET } from "../../../../lib/encoding/ascii.ts";
 import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
-import { type FieldNames, RecordFields } from "../../../../services/values/record-fields.ts";
-import { findElements, findLines, findWholeValue, firstTokenOf, type OnValue, type ValueFinder } from "../../codec/json-ranges.ts";
+import { type FieldNames, type KeyAndTime, RecordFields } from "../../../../services/values/record-fields.ts";
+import {
+  findElements,
+  findLines,
+  findWholeValue,
+  firstTokenOf,
+  type IsKnownValid,
+  type OnValue,
+  type ValueFinder,
+} from "../../codec/json-ranges.ts";
 import type { Framing } from "./framing.ts";
 
 /**
@@ -63,14 +71,22 @@ export function* buildSplitRecords(body: Uint8Array, options: RecordOptions): St
   let sizeBytes = 0;
   let currentNumber = 0;
   const invalid = (problem: string) => invalidBody(`${nameOf(framing, currentNumber)} ${problem}`);
-  yield* findRecords(body, options, (start, end, number) => {
+  /** The fields of the current line, if reading them has also shown that it is valid. */
+  let readEarly: KeyAndTime | null = null;
+  const isKnownValid: IsKnownValid = (start, end, number) => {
+    currentNumber = number;
+    const isRead = fields !== null && end - start <= FIELDS_RECORD_BYTES_MAX;
+    readEarly = isRead ? fields.readIfValid(utf8Decoder.decode(body.subarray(start, end)), invalid) : null;
+    return readEarly !== null;
+  };
+  const addRecord: OnValue = (start, end, number) => {
     currentNumber = number;
     const value = body.subarray(start, end);
     if (fields !== null && value.length > FIELDS_RECORD_BYTES_MAX) {
       const problem = `has ${value.length} bytes, and fields are read only from records of up to ${FIELDS_RECORD_BYTES_MAX}`;
       throw tooLarge(`${nameOf(framing, number)} ${problem}; send it alone, with Pico-Key or Pico-Event-Time`, FIELDS_RECORD_BYTES_MAX);
     }
-    const found = fields?.read(utf8Decoder.decode(value), invalid);
+    const found = readEarly ?? fields?.read(utf8Decoder.decode(value), invalid);
     const key = typeof found?.key === "string" ? utf8Encoder.encode(found.key) : shared.key;
     records.push({ key, headers, body: value, eventTimeMs: found?.eventTimeMs ?? shared.eventTimeMs });
     sizeBytes += value.length + (key?.length ?? 0) + sharedBytes + RECORD_OVERHEAD_BYTES;
@@ -78,14 +94,20 @@ export function* buildSplitRecords(body: Uint8Array, options: RecordOptions): St
     if (sizeBytes > bytesMax && records.length > 1) {
       throw tooLarge(`with their keys and headers, the records have more than ${bytesMax} bytes; send fewer at a time`, bytesMax);
     }
-  });
+  };
+  yield* findRecords(body, options, addRecord, isKnownValid);
   return records;
 }
 
-function findRecords(body: Uint8Array, { framing, bytesMax, refusesArrayLines }: SplitOptions, onValue: OnValue): Steps<void> {
+function findRecords(
+  body: Uint8Array,
+  { framing, bytesMax, refusesArrayLines }: SplitOptions,
+  onValue: OnValue,
+  isKnownValid?: IsKnownValid,
+): Steps<void> {
   const countMax = splitRecordsMax(bytesMax);
   let count = 0;
-  return FINDERS[framing](body, (start, end, number) => {
+  const checkRecord: OnValue = (start, end, number) => {
     count += 1;
     if (count > countMax) {
       const unit = framing === "lines" ? "lines" : "values";
@@ -96,7 +118,8 @@ function findRecords(body: Uint8Array, { framing, bytesMax, refusesArrayLines }:
       throw invalidBody(`line ${number} is a JSON array, and not one event; ${remedy}`);
     }
     onValue(start, end, number);
-  });
+  };
+  return FINDERS[framing](body, checkRecord, isKnownValid);
 }
 
 function nameOf(framing: Framing, number: number): string {

@@ -50,3 +50,16 @@ test("fields are not read from a line that would block the node", () => {
 test("a line that is nested too deeply for its fields to be read is refused", () => {
   expect(() => build(`{"id":1,"a":${"[".repeat(5000)}${"]".repeat(5000)}}`, BY_ID)).toThrow("line 1 is nested more than 1000 levels deep");
 });
+
+test.each([
+  '{"id":1,"a":NaN}',
+  '{"id":1,"a":-Infinity}',
+  '\ufeff\ufeff{"id":1}',
+  '{"id":1,}',
+  '{"id":01}',
+  '{"id":1,"a":"\\x"}',
+  '{"id":1,"a":"\t"}',
+  '{"id":1}{"id":2}',
+])("%p is refused with a key field as it is without", (line) => {
+  for (const options of [{}, BY_ID]) expect(() => build(`{"id":0}\n${line}`, options)).toThrow("line 2 is not JSON");
+});
