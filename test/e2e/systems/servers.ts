@@ -41,7 +41,7 @@ export async function startPostgres(sandbox: Sandbox, version: number): Promise<
   appendFileSync(join(directory, "primary/postgresql.conf"), "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\n");
   const daemon = await sandbox.start("postgres", "postgres -D primary", shell);
   await shell.waitUntil("pg_isready");
-  const [, create = ""] = commandsOf(documentedBlock("docs/operate/postgres.md", "database"));
+  const [, create = ""] = commandsOf(documentedBlock("docs/operate/cluster.md", "database"));
   await shell.run(fillIn(create, { "sudo -u postgres ": "" }));
   return { daemon, shell };
 }

@@ -102,8 +102,8 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
   });
 
   test("the three-node walkthrough prints what its comments show", async () => {
-    const blocks = [documentedBlock("docs/operate/cluster.md", "three-nodes"), readShipped("examples/three-nodes.sh")];
-    await followWalkthrough(sandbox.shell, blocks.join("\n"));
+    const block = documentedBlock("docs/operate/cluster.md", "three-nodes");
+    await followWalkthrough(sandbox.shell, `${block}\nkill $node2 $node3; wait`);
   });
 });
 
