@@ -46,6 +46,8 @@ const quick: Stage = [
 ];
 
 const BALANCED_CHAOS = "test/e2e/cluster/load-balancer/chaos.ts";
+const UNBALANCED_CHAOS = "test/e2e/cluster/no-balancer/chaos.ts";
+const SHORT_REPLACEMENT = ["--secure", "--fault", "replace", "--seconds", "1", "--round-ms", "500"];
 /** Behind nginx, an append without a producer can fail as a node closes its port. */
 const NGINX_LOADS = ["officialProducer", "singleReads", "group", "jobs", "python"].flatMap((name) => ["--load", name]);
 
@@ -112,6 +114,7 @@ const processes: Stage = [
   onChangeOf(PATHS.proxies, secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5)),
   // One each for the loads' progress, their calls, their records and the nodes' logs.
   program("chaos: a rolling restart behind HAProxy", BALANCED_CHAOS, ["--fault", "restart", "--seconds", "1"], 4, 8),
+  program("chaos: every node is replaced, without a load balancer", UNBALANCED_CHAOS, SHORT_REPLACEMENT, 4, 8),
   program("a deploy on a platform with one port", "test/e2e/cluster/load-balancer/platform.ts", [], 4, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 15 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "15"], 6, 5),
@@ -351,6 +354,8 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       ),
     ],
     [program("an upgrade from the floor release behind HAProxy", "test/e2e/cluster/load-balancer/upgrade/run.ts", [], 9, 25)],
+    [program("chaos: no load balancer, 5 minutes", UNBALANCED_CHAOS, ["--seconds", "300"], 4, 20)],
+    [program("chaos: no load balancer, with TLS and tokens", UNBALANCED_CHAOS, ["--seconds", "300", "--secure"], 4, 20)],
     [program("chaos: topics, 10 minutes", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("chaos: groups, 10 minutes", "test/e2e/cluster/groups/chaos.ts", ["--seconds", "300"], 2, 25)],
     [program("jobs with one attempt through 20 kills and a freeze", LOST_DELIVERIES, ["--lease-seconds", "600"], 4, 15)],
