@@ -57,6 +57,17 @@ testWithDuckDb("the guide to tables creates, queries and drops a table", async (
   expect(guide.differences).toEqual([]);
 });
 
+testWithDuckDb("the guide to log shippers leads from a batch of lines to a query", async () => {
+  const page = "../../guides/log-shippers.md";
+  await using machine = await Machine.create();
+  machine.alias("/srv/pico/data", machine.real(DATA_DIRECTORY));
+  await machine.startNode();
+  const guide = new Runbook(page, machine);
+  await guide.follow("create", "send", "table");
+  await expectQueryAsShown(machine, page, 0);
+  expect(guide.differences).toEqual([]);
+});
+
 testWithDuckDb("the guide to typed columns adds, widens and renames columns", async () => {
   const page = "../../guides/typed-columns.md";
   await using machine = await Machine.create();
