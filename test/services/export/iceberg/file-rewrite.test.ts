@@ -137,6 +137,14 @@ test("a stored row that the node cannot hold is not decoded", async () => {
   expect(readCounts).toEqual([]);
 });
 
+test("a body counts twice if any typed column needs its text", async () => {
+  const { write, rewrite } = prepare({ rowBytesMax: 1.5 * MIB });
+  const input = await write([Buffer.from(JSON.stringify({ doc: "x".repeat(MIB), n: 1 }))]);
+  expect((await rewrite([input])).outputs).toHaveLength(1);
+  const columns = [{ id: FIRST_COLUMN_ID, name: "n", path: "n", type: "long" }] as const;
+  await expect(rewrite([input], { columns })).rejects.toThrow("record 0 takes 3 MiB");
+});
+
 test("a row fails if new columns repeat more of it than the node can hold, and the error has the memory that it needs", async () => {
   const { write, rewrite } = prepare({ rowBytesMax: 2.5 * MIB });
   const input = await write([Buffer.from(JSON.stringify({ doc: "x".repeat(MIB), n: 1 }))]);
