@@ -126,7 +126,7 @@ async function erasure(table: TableSite): Promise<void> {
   await table.fill("--columns", COLUMNS);
   await table.start("limited");
   await table.pico("erase", "/docs", "--key", "small", "--until", "started", "--yes");
-  await table.expectRows(recordCount, "replace");
+  await table.expectRows(recordCount, "overwrite");
 }
 
 /** Only small files are merged, so these records compress well. */

@@ -2,7 +2,7 @@
  * Carries out the stage `table` of an erasure, in steps that the table's committer runs in the place of merges.
  *
  * ```
- *  wait for unmarked files to be committed ─▶ rewrite those with erased rows ─▶ expire all earlier snapshots ─▶ delete unlisted files
+ *  wait for unmarked files to be committed ─▶ rewrite those with erased rows ─▶ expire the snapshots with them ─▶ delete unlisted files
  * ```
  *
  * The names of the files (`metadata/state/erasure-mark.ts`) and the table's version say what is left. A new committer only repeats the
@@ -16,6 +16,7 @@ import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { streamsWithUnerasedPlan } from "../../metadata/apply/table-erasure.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { ErasureTarget } from "../../metadata/commands/erasure-commands.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Erasure } from "../../metadata/state/erasure.ts";
@@ -28,6 +29,7 @@ import { erasedRowsOf } from "./iceberg/erased-rows.ts";
 import type { InputFile, MergeDeps, RewriteOptions } from "./iceberg/file-rewrite.ts";
 import type { Purge } from "./iceberg/next-version.ts";
 import { RowErasure } from "./iceberg/row-erasure.ts";
+import { SnapshotSearch } from "./iceberg/snapshot-search.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
 import { deleteUnlistedFiles } from "./iceberg/unlisted-files.ts";
 import { findTable, type Table } from "./table-lookup.ts";
@@ -57,6 +59,7 @@ export class TableErasure {
   readonly id: number;
   readonly #mark: string;
   readonly #rows: RowErasure;
+  readonly #snapshots: SnapshotSearch;
   #hasRemovedRows = false;
   #isFailing = false;
   /** The lowest count so far of the files left to search. */
@@ -74,6 +77,7 @@ export class TableErasure {
     this.id = erasure.id;
     this.#mark = erasureMark(erasure);
     this.#rows = new RowErasure(deps, erasedRowsOf(target, erasure.startedAtMs, deps.metadata.view.lossHistory.losses), this.#mark);
+    this.#snapshots = new SnapshotSearch(this.#rows);
   }
 
   /** Returns null unless an erasure is waiting for the table. */
@@ -124,10 +128,19 @@ export class TableErasure {
     if (this.#hasRemovedRows) return this.#finish(table, base);
     if (isMergingPostponed?.() === true) return this.#wait(WAITING_FOR_MEMORY);
     const plan = await this.#rows.plan(directory, base);
-    if (plan.files.length === 0) return { erasureMark: this.#mark, searchedVersion: pointer.version };
+    if (plan.files.length === 0) return this.#planPurge(table, base);
     await this.#showProgress(plan.remainingCount);
     const rewrite = await this.#rows.erase(directory, plan, (file) => this.#copyOptionsOf(table, file));
     return rewrite && { ...rewrite, baseMark: base.erasureMark };
+  }
+
+  /** Returns null if the search of the earlier snapshots takes another step. */
+  async #planPurge({ directory, pointer }: Table, base: TableVersion): Promise<Purge | null> {
+    const purge = { erasureMark: this.#mark, searchedVersion: pointer.version };
+    // An older node would keep only the files of the oldest snapshot, and so delete rows.
+    if (!supports(this.deps.metadata.view, "keptSnapshots")) return { ...purge, cleanSnapshotIds: null };
+    const cleanSnapshotIds = await this.#snapshots.step(directory, base);
+    return cleanSnapshotIds && { ...purge, cleanSnapshotIds };
   }
 
   /** The copy of a file that a running backfill has not reached yet is stale too, and keeps the values that the backfill needs. */

@@ -2,6 +2,7 @@
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
+import { FLOOR_VERSION } from "../../../src/metadata/commands/floor.ts";
 import { erasureMark } from "../../../src/metadata/state/erasure-mark.ts";
 import { type TableChange, writeNextVersion } from "../../../src/services/export/iceberg/next-version.ts";
 import { dataFileKey } from "../../../src/services/export/iceberg/table-paths.ts";
@@ -230,8 +231,9 @@ test.each([
   ["a metadata file", /metadata\.json$/],
   ["the version hint", /version-hint/],
   ["the last manifest list", /snap-\d+-e/],
-])("a new committer finishes after a crash that follows the write of %s", async (_, keys) => {
-  using stage = await startWithRows();
+])("a new committer finishes after a crash that follows the write of %s", async (name, keys) => {
+  // Beside older nodes, an erasure always ends with a snapshot of its own.
+  using stage = await startWithRows(name === "the last manifest list" ? { commandVersion: FLOOR_VERSION } : {});
   stage.store.fault = { keys, when: "after" };
   stage.store.failsDeletes = true;
   await stage.startErasure();
@@ -323,7 +325,7 @@ test("the snapshots do not expire if another committer has added a file since th
   using stage = await startWithRows();
   const searchedVersion = stage.table().pointer.version;
   await commitElsewhere(stage, await copyFirstFile(stage));
-  await commitElsewhere(stage, { erasureMark: "-e1t1", searchedVersion });
+  await commitElsewhere(stage, { erasureMark: "-e1t1", searchedVersion, cleanSnapshotIds: [] });
   const { directory, pointer } = stage.table();
   expect((await directory.readVersion(pointer.version)).erasureMark).toBeUndefined();
 });

@@ -3,6 +3,7 @@ import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { Digest } from "../../../src/io/storage/object-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import type { FilesChange } from "../../../src/metadata/commands/file-commands.ts";
 import type { FileStore } from "../../../src/services/export/file-service.ts";
 import { readColumns } from "../../../src/services/export/formats/column-list.ts";
@@ -78,6 +79,7 @@ export async function startTableStage({
   snapshotsMax = 100,
   format = "iceberg" as FilesChange["format"],
   log = collectedLog,
+  commandVersion = COMMAND_VERSION,
 } = {}) {
   const clock = new ManualClock(Date.UTC(2030, 0, 1, 23, 58));
   const store = new TestFileStore(root);
@@ -91,7 +93,7 @@ export async function startTableStage({
     sql: deps.sql,
     objects: deps.store,
     settings: deps.settings,
-    core: await startMemoryCore(clock, deps),
+    core: await startMemoryCore(clock, deps, commandVersion),
     createStream: (name: string) => settled(stage.core.streams.create({ ...STREAM, name })),
     append: (...bodies: readonly Body[]): Promise<void> => stage.appendTo("/s", ...bodies),
     appendTo(name: string, ...bodies: readonly Body[]): Promise<void> {
@@ -124,7 +126,7 @@ export async function startTableStage({
     async restart(whileStopped?: () => unknown): Promise<void> {
       await stage.wait(stage.core.stop());
       await whileStopped?.();
-      stage.core = await startMemoryCore(clock, deps);
+      stage.core = await startMemoryCore(clock, deps, commandVersion);
     },
     /** Lets a long time pass while the node is stopped, and then five seconds in which it does what has fallen due. */
     async skip(durationMs: number): Promise<void> {

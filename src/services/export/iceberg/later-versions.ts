@@ -51,7 +51,11 @@ export async function recreateVersion(directory: TableDirectory, version: number
   if (await directory.hasVersion(version)) return;
   const later = await directory.readVersion(last);
   const snapshots = later.snapshots.filter((snapshot) => snapshot["sequence-number"] <= version);
-  if (snapshots.length === 0) return;
+  const current = snapshots.at(-1);
+  if (current === undefined) return;
+  // If an erasure has expired the version's own snapshot, this is an earlier one, which lacks rows.
+  const nextParentId = later.snapshots[snapshots.length]?.["parent-snapshot-id"] ?? current["snapshot-id"];
+  if (current["sequence-number"] < version && nextParentId !== current["snapshot-id"]) return;
   const table = { ...later, snapshots, lastKey: null, filled: undefined };
   const json = encodeTableMetadata(table, directory.location, publishedColumns(columns, table));
   await directory.store.create(metadataKey(directory.key, version), utf8Encoder.encode(json));

@@ -20,6 +20,8 @@ class IncrementalScans:
         from pyiceberg.table import StaticTable
 
         table = StaticTable.from_metadata(self.location)
+        if self.snapshot_id == table.current_snapshot().snapshot_id:
+            return []
         if self.snapshot_id is None:
             scan = table.scan()
         else:
@@ -45,14 +47,15 @@ class StreamingRead:
         options = {"streaming-skip-overwrite-snapshots": skips, "streaming-skip-delete-snapshots": skips}
         source = spark_session().readStream.format("iceberg").options(**options).load(self.request["location"])
         sink = source.writeStream.foreachBatch(lambda batch, _: self.rows.extend(row.asDict() for row in batch.collect()))
-        return sink.option("checkpointLocation", self.request["checkpoint"]).trigger(processingTime="500 milliseconds").start()
+        return sink.option("checkpointLocation", self.request["checkpoint"]).trigger(processingTime="300 milliseconds").start()
 
     def poll(self):
         self.query = self.query or self.start()
-        # The first call may end with a look at the table from before this poll.
         self.query.processAllAvailable()
-        self.query.processAllAvailable()
-        if not self.request["keepsRunning"]:
+        if self.request["keepsRunning"]:
+            # The first call may have ended with a look at the table from before this poll.
+            self.query.processAllAvailable()
+        else:
             self.close()
         rows, self.rows = self.rows, []
         return rows

@@ -8,7 +8,7 @@ import { isRunning } from "../../../../src/metadata/state/table-export.ts";
 import { type ErasureTestStage, startErasureStage } from "../../../services/export/erasure-stage.ts";
 import { advanceUntil } from "../../../support/manual-clock.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { type FollowedRow, type Follower, startFollowers } from "./followers.ts";
+import { type FollowedRow, type Follower, mirrorOf, startFollowers } from "./followers.ts";
 import { READERS } from "./readers.ts";
 
 setDefaultTimeout(900_000);
@@ -16,7 +16,8 @@ const HOUR_MS = 3_600_000;
 const N = { name: "n", type: "long", autoWiden: true };
 const M = { name: "m", type: "long" };
 /** What the readers say when they cannot go on. Any other error is a fault of the table or of this test. */
-const LOUD_ERRORS = /not a parent ancestor|Cannot process (overwrite|delete) snapshot|snapshot was expired or removed|Cannot find snapshot after/;
+const LOUD_ERRORS =
+  /not a parent ancestor|Cannot process (overwrite|delete) snapshot|snapshot was expired or removed|Cannot find snapshot after/;
 
 /** The one that is `behind` has not read the last two files before the change. */
 const FOLLOWERS = {
@@ -83,7 +84,7 @@ async function waitHours({ stage, poll }: Scene, ...durations: readonly number[]
 }
 
 async function expireRows(scene: Scene): Promise<void> {
-  await waitHours(scene, 1, 2, 21);
+  await waitHours(scene, 1, 2, 22);
   await scene.add();
   await scene.poll();
   await scene.stage.setRetentionDays(1);
@@ -112,47 +113,51 @@ describe.each(READERS.filter((reader) => reader === "pyiceberg" || reader === "s
     await folder[Symbol.asyncDispose]();
   });
 
-  test.each(CHANGES.map((change, index) => ({ ...change, index })))("gets each value or an error through $name", async ({ run, stops, index }) => {
-    const directory = join(folder.path, String(index));
-    using stage = await startErasureStage({ root: `file://${directory}/files` });
-    await stage.setColumns(JSON.stringify([N]));
-    const appended: FollowedRow[] = [];
-    const states = Object.entries(FOLLOWERS[reader]).map(([name, kind]) => ({ name, kind, rows: [] as FollowedRow[], error: "" }));
-    const pollEach = async (chosen: typeof states): Promise<void> => {
-      await stage.store.save();
-      for (const state of chosen.filter(({ error }) => error === "")) {
-        const follower: Follower = { ...state.kind, location: stage.table().directory.location, checkpoint: join(directory, state.name) };
-        const result = await followers.poll(follower);
-        if ("error" in result) state.error = result.error;
-        else state.rows.push(...result.rows);
+  test.each(CHANGES.map((change, index) => ({ ...change, index })))(
+    "gets each value or an error through $name",
+    async ({ run, stops, index }) => {
+      const directory = join(folder.path, String(index));
+      using stage = await startErasureStage({ root: `file://${directory}/files` });
+      await stage.setColumns(JSON.stringify([N]));
+      const mirror = mirrorOf(stage.store);
+      const appended: FollowedRow[] = [];
+      const states = Object.entries(FOLLOWERS[reader]).map(([name, kind]) => ({ name, kind, rows: [] as FollowedRow[], error: "" }));
+      const pollEach = async (chosen: typeof states): Promise<void> => {
+        await mirror();
+        for (const state of chosen.filter(({ error }) => error === "")) {
+          const follower: Follower = { ...state.kind, location: stage.table().directory.location, checkpoint: join(directory, state.name) };
+          const result = await followers.poll(follower);
+          if ("error" in result) state.error = result.error;
+          else state.rows.push(...result.rows);
+        }
+      };
+      const scene: Scene = {
+        stage,
+        async add(n = 10 * appended.length) {
+          const seq = appended.length;
+          appended.push({ seq, n, m: seq });
+          await stage.addFile({ key: Buffer.from(`user-${seq}`), headers: [], body: Buffer.from(JSON.stringify({ n, m: seq })) });
+          await pollEach(states.filter(({ kind }) => kind.keepsRunning));
+        },
+        poll: () => pollEach(states.filter(({ name }) => name !== "behind")),
+      };
+      await scene.add();
+      await pollEach(states);
+      await scene.add();
+      await scene.add();
+      await scene.poll();
+      expect(states.map(({ error }) => error).join("")).toBe("");
+
+      await run(scene);
+      await scene.add();
+      await pollEach(states);
+
+      for (const { name, rows, error } of states) {
+        rows.sort((left, right) => left.seq - right.seq);
+        expect(error === "" ? appended : appended.slice(0, rows.length), name).toMatchObject(rows);
+        if (error !== "") expect(error, name).toMatch(LOUD_ERRORS);
       }
-    };
-    const scene: Scene = {
-      stage,
-      async add(n = 10 * appended.length) {
-        const seq = appended.length;
-        appended.push({ seq, n, m: seq });
-        await stage.addFile({ key: Buffer.from(`user-${seq}`), headers: [], body: Buffer.from(JSON.stringify({ n, m: seq })) });
-        await pollEach(states.filter(({ kind }) => kind.keepsRunning));
-      },
-      poll: () => pollEach(states.filter(({ name }) => name !== "behind")),
-    };
-    await scene.add();
-    await pollEach(states);
-    await scene.add();
-    await scene.add();
-    await scene.poll();
-    expect(states.map(({ error }) => error).join("")).toBe("");
-
-    await run(scene);
-    await scene.add();
-    await pollEach(states);
-
-    for (const { name, rows, error } of states) {
-      rows.sort((left, right) => left.seq - right.seq);
-      expect(error === "" ? appended : appended.slice(0, rows.length), name).toMatchObject(rows);
-      if (error !== "") expect(error, name).toMatch(LOUD_ERRORS);
-    }
-    expect(states.filter(({ error }) => error !== "").map(({ name }) => name)).toEqual([...stops[reader]]);
-  });
+      expect(states.filter(({ error }) => error !== "").map(({ name }) => name)).toEqual([...stops[reader]]);
+    },
+  );
 });

@@ -1,8 +1,10 @@
 /** Runs readers that follow a table's snapshots in another process: PyIceberg's incremental scan, or Spark's streaming read. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { join } from "node:path";
+import { mkdir, rename, rm, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
+import type { TestFileStore } from "../../../services/export/table-stage.ts";
 import { pythonOf } from "./readers.ts";
 
 export interface Follower {
@@ -19,6 +21,27 @@ export interface Follower {
 /** Has only the columns that the reader knows. */
 export type FollowedRow = { readonly seq: number } & Readonly<Record<string, number | null>>;
 export type Poll = { readonly rows: readonly FollowedRow[] } | { readonly error: string };
+
+/**
+ * Returns a function that makes the store's directory equal to the store. A running query may look at any time, so files appear whole, and
+ * only after those that they name.
+ */
+export function mirrorOf(store: TestFileStore): () => Promise<void> {
+  const root = store.description.slice("file://".length);
+  const rankOf = (key: string): number => (key.endsWith("version-hint.text") ? 2 : Number(key.endsWith(".metadata.json")));
+  let copied = new Set<string>();
+  return async () => {
+    const keys = new Set(store.keys);
+    for (const key of [...keys].sort((left, right) => rankOf(left) - rankOf(right))) {
+      if (copied.has(key) && !key.endsWith("version-hint.text")) continue;
+      await mkdir(dirname(join(root, key)), { recursive: true });
+      await writeFile(join(root, "partial"), (await store.read(key)) ?? "");
+      await rename(join(root, "partial"), join(root, key));
+    }
+    for (const key of copied.difference(keys)) await rm(join(root, key));
+    copied = keys;
+  };
+}
 
 export async function startFollowers(reader: "pyiceberg" | "spark", workingDirectory: string) {
   const [command = "", ...words] = await pythonOf(reader);

@@ -42,7 +42,8 @@ test("only the files with erased rows are replaced, and no file keeps their byte
   expect(await stage.files(N)).toEqual([[0n], [1n, 3n]]);
   expect(dataKeys(stage)).toEqual([untouched ?? "", expect.stringContaining("merged")]);
   const { directory, pointer } = stage.table();
-  expect((await directory.readVersion(pointer.version)).snapshots).toMatchObject([{ summary: { "total-records": "3" } }]);
+  const { snapshots } = await directory.readVersion(pointer.version);
+  expect(snapshots.map(({ summary }) => summary["total-records"])).toEqual(["1", "3"]);
 });
 
 test("a table whose rows are all erased is empty, and takes new rows", async () => {
