@@ -37,6 +37,21 @@ def read_bodies_async() -> None:
     asyncio.run(read())
 
 
+def consume_bodies() -> None:
+    with pico.group(INPUT["name"]).consume(stream.name, follow=False) as consumer:
+        for record in consumer:
+            bodies.append(record.body)
+
+
+def consume_bodies_async() -> None:
+    async def consume() -> None:
+        async with pico.group(INPUT["name"]).consume(stream.name, follow=False) as consumer:
+            async for record in consumer:
+                bodies.append(record.body)
+
+    asyncio.run(consume())
+
+
 def jobs() -> None:
     queue.send_many(events)
     queue.work(lambda job: count([job.json()]), concurrency=CONCURRENCY, until_empty=True)
@@ -53,4 +68,4 @@ def long_workflows() -> None:
     queue.work(handle, concurrency=CONCURRENCY, until_empty=True)
 
 
-run_task(produce, consume, read_bodies, read_bodies_async, jobs, long_workflows)
+run_task(produce, consume, read_bodies, read_bodies_async, consume_bodies, consume_bodies_async, jobs, long_workflows)

@@ -33,6 +33,8 @@ export const CLIENT_ROWS: readonly Row[] = [
   consumeRow("Python", "a topic's records"),
   bodiesRow("a stream's bodies", "read_bodies"),
   bodiesRow("a stream's bodies, async", "read_bodies_async"),
+  { ...bodiesRow("a group's bodies", "consume_bodies"), needs: 'group("billing").consume(' },
+  { ...bodiesRow("a group's bodies, async", "consume_bodies_async"), needs: 'group("billing").consume(' },
   { name: "Node: jobs", unit: "job", size: 50_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Node", "jobs") },
   { name: "Python: jobs", unit: "job", size: 10_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Python", "jobs") },
   { name: "Bun: results", unit: "job", size: 10_000, measure: BOTH, floor: JOB, run: (trial) => measureOnQueue(trial, "Bun", "results") },
