@@ -6,6 +6,7 @@ A page comes in the binary format, which costs both sides far less than JSON. `d
 from __future__ import annotations
 
 import base64
+import itertools
 import re
 import struct
 from collections.abc import Mapping
@@ -87,12 +88,12 @@ def _decode_records(page: bytes) -> list[Record]:
     start_size = record_start.size
     unpack_header_count = HEADER_COUNT.unpack_from
     header_count_size = HEADER_COUNT.size
-    new_object = object.__new__
+    if count * start_size > len(page):
+        raise ValueError(f"the page has {len(page)} bytes, which is too few for {count} records")
 
-    records: list[Record] = []
+    records: list[Record] = list(map(object.__new__, itertools.repeat(Record, count)))
     at = PAGE_START.size
-    for _ in range(count):
-        record: Record = new_object(Record)
+    for record in records:
         if has_segments:
             record.segment, record.seq, timestamp_ms, length = unpack_start(page, at)
         else:
@@ -134,7 +135,6 @@ def _decode_records(page: bytes) -> list[Record]:
             record.body = page[at:end]
             at = end
         record.payload = None
-        records.append(record)
 
     # A slice does not notice that the bytes have run out.
     if at != len(page):

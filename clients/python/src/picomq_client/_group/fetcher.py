@@ -26,7 +26,8 @@ from .member import Member
 from .unit import HeldUnit
 
 #: Several stored blocks, because the block in which a page ends may be fetched again after all other units have had their turn.
-PAGE_BYTES = 512 * 1024
+#: It is twice that of the TypeScript client, because a request costs as much as a few hundred records here.
+PAGE_BYTES = 1024 * 1024
 WAIT_SECONDS_MAX = 10.0
 #: While some units have records, the others are checked this often.
 BUSY_CHECK_SECONDS = 0.1

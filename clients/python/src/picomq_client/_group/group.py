@@ -62,7 +62,7 @@ class Group:
             names: One or more streams or topics, which need not exist yet.
             start: Where to start in a name that is new to the group: `"oldest"`, `"now"` or a `datetime`.
             follow: Waits for new records. Otherwise the loop ends once the member's units are up to date.
-            records_max: The most records in one read, and so in one batch. A read has at most 512 KiB.
+            records_max: The most records in one read, and so in one batch. A read has at most 1 MiB.
             session_timeout: If the process dies or is cut off, its units move after this long, which is 1 s to 5 minutes. A slow
                 handler keeps its units.
             client_id: The start of the member's id, which `describe` shows.
