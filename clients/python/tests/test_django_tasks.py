@@ -31,7 +31,7 @@ from picomq_client.django._tasks import options as backend_options
 from picomq_client.testing import raise_error
 from support.django_setup import set_up_django
 from support.django_tasks import BACKEND_PATH, FRAMEWORK, InvalidTask, TaskResultDoesNotExist, TaskResultMismatch, backend, signals, task
-from support.node import PICO, Node
+from support.node import PICO, Node, free_port
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 set_up_django()
@@ -672,6 +672,15 @@ def test_only_the_web_process_has_a_short_timeout_for_a_frozen_node(configure, n
         assert (backend.client._transport.timeout, backend._task_queues.worker_client._transport.timeout) == (0.05, 30)
         with pytest.raises(PicoError, match="timed out"):
             echo.using(queue_name=name).enqueue()
+
+
+@pytest.mark.parametrize("join", [list, ",".join])
+def test_the_url_may_list_several_nodes_of_which_one_is_down(configure, node, name, join):
+    configure(url=join([f"http://127.0.0.1:{free_port()}", node.url]), retry_for=0)
+    result = echo.using(queue_name=name).enqueue(1)
+    call_command("picomq_worker", until_empty=True)
+    result.refresh()
+    assert result.return_value == [[1], {}]
 
 
 def test_an_unknown_task_waits_for_a_newer_worker(queue):
