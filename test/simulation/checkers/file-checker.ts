@@ -7,6 +7,7 @@
  * A table's records count once they are in a committed version (`table-checker.ts`). A scope is a plain stream or a whole topic.
  */
 import type { Command } from "../../../src/metadata/commands/command.ts";
+import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
 import { originalName } from "../../../src/metadata/state/final-export.ts";
 import type { PayloadStream } from "../actors/payloads/payload-stage.ts";
 import type { FileRow } from "../model/file-rows.ts";
@@ -29,7 +30,7 @@ interface Export {
 export class FileChecker {
   /** Null once the files have been moved away. */
   tables: TableChecker | null;
-  /** How often any export has changed between a table and plain files. */
+  /** How often any export has changed between a table and plain files, or has lost its table. */
   switchCount = 0;
   /** By scope id. */
   readonly #exports = new Map<number, Export>();
@@ -54,6 +55,8 @@ export class FileChecker {
     this.#noteRemovals(command);
     if (command.type === "commit_table" || command.type === "commit_backfill")
       this.tables?.checkCommit(command, this.#names.get(command.scopeId) ?? "");
+    if (command.type === "set_options" && command.options.tableRetentionDays) this.tables?.allowExpiry(command.scopeId);
+    if (command.type === "drop_table") this.#noteDrop(command);
     if (command.type !== "set_files" || command.change.format === undefined) return;
     const { scopeId, change } = command;
     const { state } = this.deps.checker;
@@ -69,6 +72,13 @@ export class FileChecker {
       const startOf = (streamId: number) => this.deps.checker.state.streamById(streamId)?.startOffset ?? Number.POSITIVE_INFINITY;
       this.#exports.set(scopeId, { isOn: true, isTable, starts: new Map(streamIds.map((streamId) => [streamId, startOf(streamId)])) });
     }
+  }
+
+  #noteDrop({ scopeId, directory }: CommandOf<"drop_table">): void {
+    if (this.tables?.noteDrop(directory, scopeId) !== true || scopeId === null) return;
+    const known = this.#exports.get(scopeId);
+    if (known?.isTable) known.isOn = false;
+    this.switchCount += 1;
   }
 
   #noteRemovals(command: Command): void {
@@ -123,6 +133,10 @@ export class FileChecker {
     return scopeId !== null && this.#exists(scopeId) ? scopeId : null;
   }
 
+  namesOfTablesWithRows(): string[] {
+    return this.tables?.scopeIdsWithRows().flatMap((scopeId) => this.#names.get(scopeId) ?? []) ?? [];
+  }
+
   tailsOf(scopeId: number): Tails {
     const { checker, stage } = this.deps;
     const segments = this.#segmentsOf(scopeId);
@@ -155,6 +169,8 @@ export class FileChecker {
       const missing = isOn && !this.#excusedIds.has(scopeId) ? this.#findUnexported(scopeId, this.tailsOf(scopeId)) : null;
       if (missing !== null) return missing;
     }
+    const leftover = this.tables?.findDroppedFile();
+    if (leftover !== undefined) return `${leftover} belongs to a dropped table`;
     const [streamId] = this.deps.checker.state.streamIdsInFinalExport();
     return streamId === undefined ? null : `the final export of stream ${streamId} has not ended`;
   }

@@ -1,12 +1,15 @@
 /**
  * Reads each committed version of a table as an engine would. It must have every row of the version before it, unchanged, and no row
  * twice. Every file of its snapshots must exist, and must not be deleted while the version is the current one.
+ *
+ * Rows may leave only in a `delete` snapshot of a table that has had a retention, and never return. A dropped table must lose all its files.
  */
 import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
 import { streamDirectory } from "../../../src/services/export/formats/paths.ts";
 import { decodeManifest } from "../../../src/services/export/iceberg/manifest.ts";
 import { decodeManifestList } from "../../../src/services/export/iceberg/manifest-list.ts";
 import { decodeTableMetadata } from "../../../src/services/export/iceberg/table-metadata.ts";
+import { tableDirectoryOfKey } from "../../../src/services/export/iceberg/table-paths.ts";
 import type { SimFileRoot } from "../backends/sim-file-store.ts";
 import type { FileRow } from "../model/file-rows.ts";
 import type { World } from "../world/world.ts";
@@ -16,6 +19,8 @@ const URL_PREFIX = "sim://files/";
 interface Version {
   /** By segment and offset. */
   readonly rows: ReadonlyMap<string, FileRow>;
+  /** The positions of the rows that have expired. */
+  readonly expired: ReadonlySet<string>;
   /** The keys of the files that its snapshots need. */
   readonly needed: ReadonlySet<string>;
 }
@@ -25,6 +30,8 @@ export class TableChecker {
   readonly #rows = new Map<string, readonly FileRow[]>();
   /** The current versions, by scope id. */
   readonly #versions = new Map<number, Version>();
+  readonly #expiringScopeIds = new Set<number>();
+  readonly #droppedDirectories = new Set<string>();
 
   constructor(
     private readonly world: World,
@@ -36,10 +43,35 @@ export class TableChecker {
   }
 
   has(scopeId: number, segmentId: number, offset: number): boolean {
-    return this.#versions.get(scopeId)?.rows.has(`${segmentId}:${offset}`) === true;
+    const version = this.#versions.get(scopeId);
+    const position = `${segmentId}:${offset}`;
+    return version !== undefined && (version.rows.has(position) || version.expired.has(position));
+  }
+
+  /** Includes the scopes that have been removed. */
+  scopeIdsWithRows(): number[] {
+    return [...this.#versions].flatMap(([scopeId, { rows }]) => (rows.size > 0 ? [scopeId] : []));
+  }
+
+  allowExpiry(scopeId: number): void {
+    this.#expiringScopeIds.add(scopeId);
+  }
+
+  /** Returns false if the table was dropped already. */
+  noteDrop(directory: string, scopeId: number | null): boolean {
+    if (this.#droppedDirectories.has(directory)) return false;
+    this.#droppedDirectories.add(directory);
+    if (scopeId !== null) this.#versions.delete(scopeId);
+    this.world.trace.count(scopeId === null ? "former table dropped" : "table dropped");
+    return true;
+  }
+
+  findDroppedFile(): string | undefined {
+    return this.root.files.keys().find((key) => this.#droppedDirectories.has(tableDirectoryOfKey(key)));
   }
 
   checkDelete(key: string): void {
+    if (this.#droppedDirectories.has(tableDirectoryOfKey(key))) return;
     for (const { needed } of this.#versions.values())
       this.world.check(!needed.has(key), () => `${key} is deleted, but a snapshot names it`);
     if (key.endsWith(".parquet")) this.world.trace.count("table file deleted");
@@ -57,7 +89,8 @@ export class TableChecker {
     const isMetadata = (key: string) => key.endsWith(`-${tableId}/metadata/v${version}.metadata.json`);
     const key = root.files.keys().find((candidate) => isMetadata(candidate) && candidate.includes(`/${streamDirectory(name)}/`));
     let entries: ReturnType<typeof decodeManifest> = [];
-    for (const snapshot of decodeTableMetadata(read(URL_PREFIX + key), "metadata").snapshots) {
+    const { snapshots } = decodeTableMetadata(read(URL_PREFIX + key), "metadata");
+    for (const snapshot of snapshots) {
       const manifests = decodeManifestList(read(snapshot["manifest-list"]), "manifest list");
       entries = manifests.flatMap(({ url }) => decodeManifest(read(url), url));
       for (const { file } of entries) read(file.url);
@@ -72,11 +105,16 @@ export class TableChecker {
         rows.set(position, row);
       }
     }
-    for (const [position, row] of this.#versions.get(scopeId)?.rows ?? []) {
-      world.check(Bun.deepEquals(rows.get(position), row), () => `${key} has lost or changed the row ${position}`);
+    const previous = this.#versions.get(scopeId);
+    const expired = new Set(previous?.expired);
+    const isExpiry = snapshots.at(-1)?.summary.operation === "delete" && this.#expiringScopeIds.has(scopeId);
+    for (const position of expired) world.check(!rows.has(position), () => `${key} has the expired row ${position} again`);
+    for (const [position, row] of previous?.rows ?? []) {
+      if (isExpiry && !rows.has(position)) expired.add(position);
+      else world.check(Bun.deepEquals(rows.get(position), row), () => `${key} has lost or changed the row ${position}`);
     }
-    this.#versions.set(scopeId, { rows, needed });
+    this.#versions.set(scopeId, { rows, expired, needed });
     world.trace.count("table commit");
-    if (entries.some(({ status }) => status === "deleted")) world.trace.count("table files merged");
+    if (entries.some(({ status }) => status === "deleted")) world.trace.count(isExpiry ? "table rows expired" : "table files merged");
   }
 }

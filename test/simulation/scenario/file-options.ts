@@ -18,6 +18,8 @@ export interface FileOptions {
   readonly flushEveryMs: number;
   readonly outageEveryMs: number | null;
   readonly store: FaultProfile;
+  /** Mean time between drops of a table and expiries of its rows, or null for none. */
+  readonly removeEveryMs: number | null;
 }
 
 /** Adds the export of files to a run. */
@@ -36,6 +38,7 @@ export function withFiles(options: SimulationOptions, fixed: Partial<FileOptions
     tableChance: prng.pick([0, 0, 0.8, 1]),
     // A run is much shorter than a day.
     tableUpkeep: { snapshotsMax: size(2, 10), openDayMs: 0, dayQuietMs: size(100, 5000) },
+    removeEveryMs: prng.chance(0.5) ? size(1000, 10_000) : null,
   };
   return { ...options, files: { ...files, ...fixed } };
 }

@@ -4,6 +4,7 @@ import { ExportEnder } from "../actors/files/export-ender.ts";
 import type { FileStage } from "../actors/files/file-stage.ts";
 import { FileSwitcher } from "../actors/files/file-switcher.ts";
 import { Flusher } from "../actors/files/flusher.ts";
+import { TableRemover } from "../actors/files/table-remover.ts";
 import type { PayloadStream } from "../actors/payloads/payload-stage.ts";
 import { ServiceOutage } from "../actors/service-outage.ts";
 import { FileChecker } from "../checkers/file-checker.ts";
@@ -38,9 +39,10 @@ export class FileScenario {
 
   createActors(): readonly Actor[] {
     const { stage, cluster } = this.deps;
-    const { outageEveryMs } = this.#shared.options;
+    const { outageEveryMs, removeEveryMs, tableChance } = this.#shared.options;
     const actors: Actor[] = [new FileSwitcher(this.#shared), new Flusher(this.#shared), new ExportEnder(this.#shared)];
     if (outageEveryMs !== null) actors.push(new ServiceOutage(stage, "files outage", outageEveryMs, cluster.fileService, cluster.nodes));
+    if (removeEveryMs !== null && tableChance > 0) actors.push(new TableRemover(this.#shared, removeEveryMs));
     return actors;
   }
 
