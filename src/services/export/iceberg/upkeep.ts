@@ -6,6 +6,8 @@ import type { Snapshot, TableVersion } from "./table-metadata.ts";
 
 /** A snapshot stays for this long after the next one, for the queries that are reading it. */
 const SNAPSHOT_KEPT_MS = 6 * 3_600_000;
+/** How long an idle table's current snapshot may be something other than an append. */
+const SUCCESSOR_DELAY_MS = 10 * 60_000;
 /** This many manifests of a similar size become one, so each entry is rewritten at most three times. */
 const MANIFESTS_PER_MERGE = 8;
 const FULL_MANIFEST_FILES = MANIFESTS_PER_MERGE ** 3;
@@ -29,17 +31,22 @@ export function retainedSnapshots(snapshots: readonly Snapshot[], nowMs: number,
   return snapshots.filter(isKept).slice(-snapshotsMax);
 }
 
-/** Commits expire snapshots as they go. Returns when a table without commits needs one for that alone. */
+/** Commits expire snapshots as they go. Returns when a table without commits needs one for that alone, or for `needsSuccessor`. */
 export function expiryAtMs({ snapshots }: TableVersion): number {
-  return snapshots.length > 1 ? (snapshots.at(-1)?.["timestamp-ms"] ?? 0) + SNAPSHOT_KEPT_MS : Number.POSITIVE_INFINITY;
+  const current = snapshots.at(-1);
+  if (current === undefined) return Number.POSITIVE_INFINITY;
+  if (current.summary.operation !== "append") return current["timestamp-ms"] + SUCCESSOR_DELAY_MS;
+  return snapshots.length > 1 ? current["timestamp-ms"] + SNAPSHOT_KEPT_MS : Number.POSITIVE_INFINITY;
 }
 
 /**
- * The files that a snapshot has removed are deleted when it expires, which takes a later snapshot. Returns whether a table without new rows
- * needs an empty one for that.
+ * Returns whether a table without new rows needs an empty append after its current snapshot. There are two reasons:
+ *
+ * - The files that a snapshot has removed are deleted when it expires, which takes a later snapshot.
+ * - Spark's streaming read moves on only to an append. It would stay at the last one, and fail once that has expired.
  */
 export function needsSuccessor(current: Snapshot, nowMs: number): boolean {
-  return "deleted-data-files" in current.summary && nowMs >= current["timestamp-ms"] + SNAPSHOT_KEPT_MS;
+  return current.summary.operation !== "append" && nowMs >= current["timestamp-ms"] + SUCCESSOR_DELAY_MS;
 }
 
 /** Returns the day that is finished first, which may be in the future. Null if every day is merged. */

@@ -56,6 +56,15 @@ test("erasing a key that has no row changes no snapshot, also of files that a me
   expect([await snapshotsOf(stage), await historyOf(stage)]).toEqual([before, ["0", "0,1", "0,1"]]);
 });
 
+test("an idle table gets an empty append soon after an erasure, for streaming reads to move on to", async () => {
+  using stage = await startWithFiles([ERASED]);
+  await stage.erase();
+  await stage.skip(HOUR_MS / 4);
+  await stage.skip(HOUR_MS);
+  const summaries = (await snapshotsOf(stage)).map(({ summary }) => summary);
+  expect(summaries.slice(-2)).toMatchObject([{ operation: "overwrite" }, { operation: "append", "added-records": "0" }]);
+});
+
 test("the snapshots from before a row and from its removal on stay, and only the later ones are found by time", async () => {
   using stage = await startWithFiles(["bob", ERASED, "carol"]);
   const last = (await snapshotsOf(stage)).at(-1);
