@@ -57,7 +57,8 @@ test("the guide leads from kcat to PyIceberg", async () => {
   const shown = linesOf(commands).flatMap((line) => (line.startsWith("#> ") ? [line.slice("#> ".length)] : []));
   expect(shown).toHaveLength(3);
   expect(linesOf(output.replaceAll(folder.path, "/srv/pico"))).toEqual(expect.arrayContaining(shown));
-  const script = blockOf(GUIDE, "python");
+  // One process for both, because PyIceberg takes long to load.
+  const script = blockOf(GUIDE, "python") + blockOf(GUIDE, "python follow");
   const rows = await run([await installPyIceberg(), "-c", script]);
   expect(rows.trimEnd().split("\n")).toEqual(script.match(/(?<=^#> ).*/gm) ?? []);
 });

@@ -22,10 +22,8 @@ class IncrementalScans:
         table = StaticTable.from_metadata(self.location)
         if self.snapshot_id == table.current_snapshot().snapshot_id:
             return []
-        if self.snapshot_id is None:
-            scan = table.scan()
-        else:
-            scan = table.incremental_append_scan(from_snapshot_id_exclusive=self.snapshot_id)
+        is_first = self.snapshot_id is None
+        scan = table.scan() if is_first else table.incremental_append_scan(from_snapshot_id_exclusive=self.snapshot_id)
         rows = scan.to_arrow().to_pylist()
         self.snapshot_id = table.current_snapshot().snapshot_id
         return rows
@@ -42,9 +40,20 @@ class StreamingRead:
         self.query = None
         self.rows = []
 
+    def scan(self):
+        """Reads the current snapshot whole, and returns its time."""
+        location = self.request["location"]
+        snapshots = spark_session().read.format("iceberg").load(f"{location}#snapshots")
+        current = snapshots.selectExpr("snapshot_id", "unix_millis(committed_at) as time").orderBy("time").collect()[-1]
+        rows = spark_session().read.format("iceberg").option("versionAsOf", current.snapshot_id).load(location)
+        self.rows.extend(row.asDict() for row in rows.collect())
+        return current.time
+
     def start(self):
         skips = str(self.request["skipsChanges"]).lower()
         options = {"streaming-skip-overwrite-snapshots": skips, "streaming-skip-delete-snapshots": skips}
+        if self.request["startsWithScan"] and not os.path.exists(self.request["checkpoint"]):
+            options["stream-from-timestamp"] = self.scan()
         source = spark_session().readStream.format("iceberg").options(**options).load(self.request["location"])
         sink = source.writeStream.foreachBatch(lambda batch, _: self.rows.extend(row.asDict() for row in batch.collect()))
         return sink.option("checkpointLocation", self.request["checkpoint"]).trigger(processingTime="300 milliseconds").start()

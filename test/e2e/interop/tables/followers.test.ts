@@ -12,12 +12,13 @@ import { type FollowedRow, type Follower, mirrorOf, startFollowers } from "./fol
 import { READERS } from "./readers.ts";
 
 setDefaultTimeout(900_000);
+const SEQ = 2;
 const HOUR_MS = 3_600_000;
 const N = { name: "n", type: "long", autoWiden: true };
 const M = { name: "m", type: "long" };
 /** What the readers say when they cannot go on. Any other error is a fault of the table or of this test. */
 const LOUD_ERRORS =
-  /not a parent ancestor|Cannot process (overwrite|delete) snapshot|snapshot was expired or removed|Cannot find snapshot after/;
+  /not a parent ancestor|Cannot process (overwrite|delete) snapshot|snapshot was expired or removed|Cannot find snapshot after|parentId\(\)" is null/;
 
 /** The one that is `behind` has not read the last two files before the change. */
 const FOLLOWERS = {
@@ -56,7 +57,7 @@ const CHANGES: readonly Change[] = [
   { name: "a merge", run: merge, stops: NONE },
   { name: "a new column", run: (scene) => changeColumns(scene, [N, M]), stops: ALL },
   { name: "a widening", run: ({ add }) => add(19.99), stops: ALL },
-  { name: "a new type", run: (scene) => changeColumns(scene, [{ name: "n", type: "double" }]), stops: ALL },
+  { name: "a new type", run: (scene) => changeColumns(scene, [{ name: "n", type: "double" }], { isBackfill: true }), stops: ALL },
   { name: "a dropped column", run: (scene) => changeColumns(scene, []), stops: ALL },
   { name: "an erasure without a row", run: ({ stage }) => stage.erase("nobody"), stops: NONE },
   { name: "an erasure of the oldest row", run: ({ stage }) => stage.erase("user-0"), stops: { ...ALL, pyiceberg: ["behind"] } },
@@ -71,8 +72,12 @@ async function merge({ stage }: Scene): Promise<void> {
   await advanceUntil(stage.clock, () => stage.core.tableCommitter.stats.mergedFileCount > 0, { stepMs: 1000 });
 }
 
-async function changeColumns({ stage }: Scene, columns: readonly object[]): Promise<void> {
-  await stage.setColumns(JSON.stringify(columns), true);
+async function changeColumns(
+  { stage }: Scene,
+  columns: readonly object[],
+  { isBackfill }: { readonly isBackfill?: true } = {},
+): Promise<void> {
+  await stage.setColumns(JSON.stringify(columns), isBackfill);
   await advanceUntil(stage.clock, () => !isRunning(stage.table().backfill), { stepMs: 1000 });
 }
 
@@ -89,7 +94,7 @@ async function expireRows(scene: Scene): Promise<void> {
   await scene.poll();
   await scene.stage.setRetentionDays(1);
   await scene.stage.clock.advance(5000);
-  expect(await scene.stage.column(2)).toEqual([3n]);
+  expect(await scene.stage.column(SEQ)).toEqual([3n]);
 }
 
 /** Only the queries that keep running see the table meanwhile. */
@@ -125,7 +130,12 @@ describe.each(READERS.filter((reader) => reader === "pyiceberg" || reader === "s
       const pollEach = async (chosen: typeof states): Promise<void> => {
         await mirror();
         for (const state of chosen.filter(({ error }) => error === "")) {
-          const follower: Follower = { ...state.kind, location: stage.table().directory.location, checkpoint: join(directory, state.name) };
+          const follower: Follower = {
+            startsWithScan: state.name === "resumed",
+            ...state.kind,
+            location: stage.table().directory.location,
+            checkpoint: join(directory, state.name),
+          };
           const result = await followers.poll(follower);
           if ("error" in result) state.error = result.error;
           else state.rows.push(...result.rows);
@@ -158,6 +168,19 @@ describe.each(READERS.filter((reader) => reader === "pyiceberg" || reader === "s
         if (error !== "") expect(error, name).toMatch(LOUD_ERRORS);
       }
       expect(states.filter(({ error }) => error !== "").map(({ name }) => name)).toEqual([...stops[reader]]);
+
+      // This is how the docs say to go on. Spark may read the rows of its first snapshot twice.
+      const resumed = { name: "resumed", kind: FOLLOWERS[reader].current, rows: [] as FollowedRow[], error: "" };
+      states.splice(0, states.length, resumed);
+      await scene.poll();
+      await scene.add();
+      await scene.poll();
+      const distinct = [...new Map(resumed.rows.map((row) => [JSON.stringify(row), row])).values()];
+      expect(resumed.error).toBe("");
+      const offsets = await stage.column(SEQ);
+      expect(appended.filter(({ seq }) => offsets.includes(BigInt(seq)))).toMatchObject(
+        distinct.sort((left, right) => left.seq - right.seq),
+      );
     },
   );
 });

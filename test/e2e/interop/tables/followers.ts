@@ -16,6 +16,8 @@ export interface Follower {
   readonly keepsRunning: boolean;
   /** Whether Spark has the options that skip `overwrite` and `delete` snapshots. PyIceberg always skips them. */
   readonly skipsChanges: boolean;
+  /** Whether Spark first reads the current snapshot whole, and follows from that one. PyIceberg always does. */
+  readonly startsWithScan: boolean;
 }
 
 /** Has only the columns that the reader knows. */
