@@ -67,11 +67,11 @@ def backlog(start_proxy, name, monkeypatch):
     backlog.stream.create()
     real_send = Connections.send
 
-    def send(self, method, url, headers, body, timeout):
+    def send(self, method, url, headers, body, timeout, attempt):
         if body and name in url:
             backlog.record_counts.append(struct.unpack_from(">I", body, 1)[0])
             backlog.release.wait(60)
-        return real_send(self, method, url, headers, body, timeout)
+        return real_send(self, method, url, headers, body, timeout, attempt)
 
     monkeypatch.setattr(Connections, "send", send)
     monkeypatch.setattr(_waiting_appends, "SILENCE_SECONDS_MAX", 3600)

@@ -37,9 +37,9 @@ def freeze(monkeypatch, pauses):
     def start(frozen_method, text=""):
         timeouts = []
 
-        def send(self, method, url, headers, body, timeout):
+        def send(self, method, url, headers, body, timeout, attempt):
             if method != frozen_method or text not in url or len(timeouts) == 3:
-                return real_send(self, method, url, headers, body, timeout)
+                return real_send(self, method, url, headers, body, timeout, attempt)
             timeouts.append(round(timeout))
             raise ConnectionFailure(TimeoutError(), was_sent=True)
 
@@ -137,10 +137,10 @@ def held(monkeypatch):
     real_send = Connections.send
     release = threading.Event()
 
-    def send(self, method, url, headers, body, timeout):
+    def send(self, method, url, headers, body, timeout, attempt):
         if b"held" in (body or b""):
             release.wait(30)
-        return real_send(self, method, url, headers, body, timeout)
+        return real_send(self, method, url, headers, body, timeout, attempt)
 
     monkeypatch.setattr(Connections, "send", send)
     yield release
