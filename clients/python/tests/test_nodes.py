@@ -94,6 +94,7 @@ def test_a_write_that_was_never_sent_goes_to_another_node_at_once_and_the_client
         ("ours", "Bearer secret")
     ]
     assert not any("authorization" in probe.headers for probe in second.probes)
+    assert transport.url_for_links == first.url
     first.start()
     assert node_of(transport) == second.url
 

@@ -141,7 +141,7 @@ class Client:
 
         Args:
             ttl: How long the URL is valid, a day at most.
-            public_url: The server's URL as the page reaches it. The default is the one that the client currently uses.
+            public_url: The server's URL as the page reaches it, if that is not the client's.
         """
         return sign_event_stream_url(self._transport, name, ttl, public_url)
 

@@ -35,7 +35,7 @@ def sign_event_stream_url(transport: Transport, name: str, ttl: Seconds, public_
             raise
         _warn_if_auth_is_expected(transport)
         token = None
-    return (public_base or transport.current_url) + stream_path(name) + query({"live": "sse", "access_token": token})
+    return (public_base or transport.url_for_links) + stream_path(name) + query({"live": "sse", "access_token": token})
 
 
 def _warn_if_auth_is_expected(transport: Transport) -> None:

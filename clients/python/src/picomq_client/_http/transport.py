@@ -23,7 +23,7 @@ from .retries import Retries, RetryRule, retrying_for
 from .short_timeouts import ShortTimeouts
 from .tls import TlsOptions
 from .tls_remedies import tls_remedy
-from .urls import checked_urls, names_server, server_url_of, without_query
+from .urls import checked_urls, names_server, normalized, server_url_of, without_query
 
 T = TypeVar("T")
 
@@ -64,6 +64,11 @@ class Transport:
     @property
     def current_url(self) -> str:
         return self._navigator.current
+
+    @property
+    def url_for_links(self) -> str:
+        """It is always one that the program has given, because a web page may be unable to reach the others."""
+        return next((url for url in self.urls if normalized(url) == self.current_url), self.urls[0])
 
     @property
     def has_token(self) -> bool:
