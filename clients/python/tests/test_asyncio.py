@@ -17,6 +17,8 @@ from support.waiting import wait_until
 NEVER_WAITING = {
     "Client.queue",
     "Client.stream",
+    "Client.topic",
+    "Client.group",
     "Client.close",
     "Queue.job",
     "Queue.outbox_statement",
@@ -27,7 +29,15 @@ NEVER_WAITING = {
     "Job.with_options",
 }
 #: These return a `Listing`, which `async for` takes too.
-LISTINGS = {"Client.list_queues", "Queue.dead_letters", "Queue.finished_jobs", "Queue.jobs", "Queue.schedules"}
+LISTINGS = {
+    "Client.list_queues",
+    "Client.list_streams",
+    "Client.list_groups",
+    "Queue.dead_letters",
+    "Queue.finished_jobs",
+    "Queue.jobs",
+    "Queue.schedules",
+}
 
 
 def test_every_method_that_waits_has_an_awaitable_twin():
