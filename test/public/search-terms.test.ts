@@ -53,6 +53,11 @@ test.each([
   expect(() => readRange({ since, until }, NOW_MS)).toThrow(message);
 });
 
+test("a link's time may be Unix seconds, but no date whose order of day and month is unclear", () => {
+  expect(readRange({ since: "", until: String(NOW_MS / 1000) }, NOW_MS).until).toBe("2030-01-31T12:00:00.000Z");
+  expect(() => readRange({ since: "01/02/2027", until: "" }, NOW_MS)).toThrow("is not a time");
+});
+
 test("a link's times keep their milliseconds, and may be Unix milliseconds", () => {
   expect(readRange({ since: "2030-01-31T11:59:58.765Z", until: String(NOW_MS) }, NOW_MS)).toEqual({
     since: "2030-01-31T11:59:58.765Z",

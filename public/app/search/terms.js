@@ -56,9 +56,10 @@ function explainQuotes(value, noun) {
   return `This looks for the ${noun} ${text}, without quotes. If the quotes are part of it, enter "${typed}".`;
 }
 
-/** Returns the time of a link in Unix milliseconds, which it may also be given in, or NaN if it is none. */
+/** Returns the time of a link in Unix milliseconds, or NaN if it is none. The page writes RFC 3339, and other programs may give a Unix time. */
 export function parseTime(text) {
-  const ms = /^\d{5,}$/.test(text) ? Number(text) : Date.parse(text);
+  const unitMs = /^\d{10}$/.test(text) ? 1000 : 1;
+  const ms = /^\d{5,}$/.test(text) ? Number(text) * unitMs : /^\d{4}\b/.test(text) ? Date.parse(text) : Number.NaN;
   return new Date(ms).getUTCFullYear() < 9999 ? Math.max(0, ms) : Number.NaN;
 }
 

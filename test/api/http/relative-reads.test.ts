@@ -105,7 +105,7 @@ describe.each([
     await events.close();
   });
 
-  const INVALID = ["since=0&last=1", "seq=0&last=1", "offset=now&last=1", "since=5m", "last=x", "live=sse&since=1893456000", "Since=0"];
+  const INVALID = ["since=0&last=1", "seq=0&last=1", "offset=now&last=1", "since=5m", "last=x", "live=sse&since=20300131", "Since=0"];
   test.each(INVALID)("%s is rejected", async (query) => {
     expect((await fetch(urlOf(query))).status).toBe(400);
   });
