@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { produceBytesMaxOf } from "../../../src/api/kafka/limits.ts";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
-import { AMPLE_BUDGETS, budgetsFor } from "../../../src/domain/memory/memory-budgets.ts";
+import { AMPLE_BUDGETS, budgetsFor, memoryForRow } from "../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../src/lib/units.ts";
 import { budgetsOf } from "../../../src/node/config/settings.ts";
 import { coreSettings } from "../../../src/node/core-settings.ts";
@@ -23,12 +23,13 @@ function mebibytesOf(limitMib: number, environment: Environment = {}) {
   return Object.values(all).map((bytes) => bytes / MIB);
 }
 
-test("from a machine of 2 GiB up, the limit changes only the room for producers", () => {
+test("from a machine of 2 GiB up, the limit changes only the room for producers, wakes and large rows", () => {
   for (const limitMib of [1900, 2048, 65_536]) {
     expect(mebibytesOf(limitMib)).toEqual([64, 100, 48, 256, 32, 100]);
     expect(mebibytesOf(limitMib, IN_POSTGRES)).toEqual([64, 100, 48, 256, 32, 100]);
-    const growing = { producersBytesMax: (limitMib * MIB) / 4, wakesBytes: ((limitMib - 192) * MIB) / 4 };
+    const growing = { producersBytesMax: (limitMib * MIB) / 4, wakesBytes: ((limitMib - 192) * MIB) / 4, rowBytesMax: expect.any(Number) };
     expect(coreSettings(read(limitMib)).budgets).toEqual({ ...AMPLE_BUDGETS, scarceBytes: null, ...growing });
+    expect(memoryForRow(coreSettings(read(limitMib)).budgets.rowBytesMax) / MIB).toBeCloseTo(limitMib);
   }
 });
 
