@@ -17,6 +17,13 @@ export interface StoredTable {
   readonly rowCount: number | null;
 }
 
+export interface StoredTables {
+  /** Oldest first. */
+  readonly tables: readonly StoredTable[];
+  /** Whether a stream or topic has the name now. */
+  readonly isNameInUse: boolean;
+}
+
 export interface DropResult {
   readonly location: string;
   /** `deleting` and `held` mean that the server goes on by itself, the latter once a backup has ended. */

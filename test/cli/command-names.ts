@@ -4,7 +4,7 @@ export const COMMANDS =
   "serve create head append read tail ls close delete trim erase export import copy topic group subscription queue outbox auth config admin backup open restore doctor bench completion".split(
     " ",
   );
-export const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
+export const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush", "drop-table"];
 export const GROUP_COMMANDS = ["ls", "describe", "reset", "delete-offsets", "delete"];
 export const QUEUE_COMMANDS =
   "create set ls describe send work pause resume pause-key resume-key keys jobs job cancel retry result steps signal time-out schedule schedules run-schedule unschedule dead redrive rerun purge discard-results delete".split(

@@ -8,7 +8,7 @@ import { utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { type DropResult, type StoredTable, TABLE_ID_MAX } from "../../wire/tables.ts";
+import { type DropResult, type StoredTable, type StoredTables, TABLE_ID_MAX } from "../../wire/tables.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
@@ -31,7 +31,7 @@ export const TOPIC_DROP_TABLE_COMMAND: CommandDefinition = {
     "Removes the table from the catalog, turns its export off, and deletes its files. It cannot be undone, so it asks first. A script " +
       'must pass --yes. Prints "dropped=true" on stderr, or "dropped=false" if there was no table; both count as success.',
     "The stream keeps its records and its typed columns, and --files iceberg starts a new table from those records.",
-    "It also drops the table of a stream that was deleted. If the name has had several tables, it lists them, and --id selects one.",
+    "It also drops the table of a stream that was deleted. If the name has been used again, it lists the tables, and --id selects one.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
@@ -52,8 +52,7 @@ export const TOPIC_DROP_TABLE_COMMAND: CommandDefinition = {
     const transport = new Transport(toClientOptions(settings), picoError);
     const path = `/_sys/tables${pathOf(name)}`;
 
-    const { tables } = await request<{ readonly tables: StoredTable[] }>(transport, "GET", path);
-    const table = selectTable(name, tables, id);
+    const table = selectTable(name, await request<StoredTables>(transport, "GET", path), id);
     if (table !== null) {
       await confirm(call, `Delete ${STATE_TEXTS[table.state]} of ${name}, with ${describeContent(table)}, permanently?`);
       const result = await request<DropResult>(transport, "DELETE", `${path}?id=${table.id}`);
@@ -72,13 +71,15 @@ async function request<Document>(transport: Transport, method: "GET" | "DELETE",
   return document as Document;
 }
 
-/** Returns null if there is none. Of several it never guesses, because an earlier table may have the last copy of its records. */
-function selectTable(name: string, tables: readonly StoredTable[], id: number | null): StoredTable | null {
+/** Returns null if there is none. It never guesses, because an earlier table may have the last copy of its records. */
+function selectTable(name: string, { tables, isNameInUse }: StoredTables, id: number | null): StoredTable | null {
   const undropped = tables.filter(({ state }) => state !== "dropped");
   const candidates = id === null ? (undropped.length > 0 ? undropped : tables) : tables.filter((table) => table.id === id);
   const [only = null] = candidates;
-  if (candidates.length === 1 || tables.length === 0) return only;
-  const problem = id === null ? `${name} has had several tables` : `${name} has no table with the id ${id}`;
+  const isOfAnotherStream = id === null && isNameInUse && only?.state === "former";
+  if ((candidates.length === 1 && !isOfAnotherStream) || tables.length === 0) return only;
+  const ambiguity = candidates.length === 1 ? "has only the table of an earlier stream" : "has had several tables";
+  const problem = id === null ? `${name} ${ambiguity}` : `${name} has no table with the id ${id}`;
   const choices = tables.map((table) => `--id ${table.id} for ${STATE_TEXTS[table.state]}, with ${describeContent(table)}`);
   throw new PicoError("settings", `${problem}; pass ${choices.join("; or ")}`, { flag: "--id" });
 }

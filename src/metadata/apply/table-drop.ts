@@ -8,11 +8,12 @@ import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isProtected } from "../commands/stream-options.ts";
 import { dropNoticeName, isInDroppedTable } from "../state/dropped-tables.ts";
 import { preventsDelete } from "../state/erasure.ts";
+import { isTableProgress } from "../state/file-export.ts";
 import { NOTICE_SETTINGS } from "../state/notice-settings.ts";
 import type { ApplyContext } from "./context.ts";
 import { applySetFiles } from "./files.ts";
 import { applyCreate } from "./stream.ts";
-import { streamsOfScope, tableExportOf } from "./table-scope.ts";
+import { changeTableExport, streamsOfScope, tableExportOf } from "./table-scope.ts";
 import { applyForgetTable } from "./tables.ts";
 
 /** Any live registration can propose it. */
@@ -30,5 +31,13 @@ export function applyDropTable(context: ApplyContext, { scopeId, tableId, direct
   const outcome = applyCreate(context, { type: "create_stream", ...notice });
   if (!outcome.applied || scopeId === null) return outcome;
   if (first?.files?.format === "iceberg") applySetFiles(context, { type: "set_files", scopeId, change: { format: null } });
+  if (first !== undefined && isTableProgress(first)) forgetMisfits(context, scopeId);
   return applyForgetTable(context, { type: "forget_table", scopeId, tableId });
+}
+
+/** A new table gets the same records, and counts their misfits again. */
+function forgetMisfits({ state }: ApplyContext, scopeId: number): void {
+  const { columns } = tableExportOf(state, scopeId) ?? {};
+  if (columns === undefined) return;
+  changeTableExport(state, scopeId, { columns: { ...columns, list: columns.list.map((column) => ({ ...column, misfitCount: 0 })) } });
 }

@@ -26,8 +26,8 @@ import {
   NO_FILES_OPTION,
 } from "../../metadata/state/dropped-tables.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import type { DropResult, StoredTable } from "../../wire/tables.ts";
-import { isProtectedName, protectedError } from "../streams/protection.ts";
+import type { DropResult, StoredTable, StoredTables } from "../../wire/tables.ts";
+import { isProtectedName, protectedError, settingsOfName } from "../streams/protection.ts";
 import type { StreamIdAllocator } from "../streams/service/id-allocator.ts";
 import type { FileStore, TableDropService } from "./file-service.ts";
 import { deleteTableFiles, findTableIds } from "./iceberg/stored-tables.ts";
@@ -82,12 +82,12 @@ export class TableDrops implements TableDropService {
     });
   }
 
-  async list(name: string): Promise<StoredTable[]> {
+  async list(name: string): Promise<StoredTables> {
     const tables: StoredTable[] = [];
     for (const { id, state, directory } of await this.#find(name)) {
       tables.push({ id, state, location: directory.location, rowCount: state === "dropped" ? null : await countRows(directory) });
     }
-    return tables;
+    return { tables, isNameInUse: settingsOfName(this.deps.metadata.view, name) !== null };
   }
 
   async drop(name: string, id: number): Promise<DropResult> {

@@ -19,18 +19,22 @@ import type { ErasureTarget } from "../../metadata/commands/erasure-commands.ts"
 import { supports } from "../../metadata/commands/features.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { directoryOfNotice, dropNotices, mayHaveFiles } from "../../metadata/state/dropped-tables.ts";
 import type { Erasure } from "../../metadata/state/erasure.ts";
 import { erasureMark, hasErasureMark } from "../../metadata/state/erasure-mark.ts";
 import { isStaleFile, type TableExport, type TablePointer } from "../../metadata/state/table-export.ts";
 import { columnsOfCopy } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
+import { streamDirectory } from "./formats/paths.ts";
 import type { Rewrite } from "./iceberg/day-merge.ts";
 import { erasedRowsOf } from "./iceberg/erased-rows.ts";
 import type { InputFile, MergeDeps, RewriteOptions } from "./iceberg/file-rewrite.ts";
 import type { Purge } from "./iceberg/next-version.ts";
 import { RowErasure } from "./iceberg/row-erasure.ts";
 import { SnapshotSearch } from "./iceberg/snapshot-search.ts";
+import { deleteTableFiles } from "./iceberg/stored-tables.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
+import { streamDirectoryOfKey } from "./iceberg/table-paths.ts";
 import { deleteUnlistedFiles } from "./iceberg/unlisted-files.ts";
 import { findTable, type Table } from "./table-lookup.ts";
 
@@ -202,12 +206,24 @@ export class TableErasure {
 
 /**
  * Deletes the unlisted files of the scope's table again, for the last stage of an erasure. A create that had timed out, or that a former
- * owner had begun, may have added one since. Any node can call it. Returns false if a backup prevents it.
+ * owner had begun, may have added one since. It also deletes what is left of the name's dropped tables. Any node can call it. Returns false
+ * if a backup prevents it.
  */
 export async function deleteLateTableFiles(deps: LeftoverDeps, scopeId: number): Promise<boolean> {
+  if (!(await deleteDroppedTables(deps, scopeId))) return false;
   const table = findTable(deps.metadata, deps.store, scopeId);
   if (table === null || table.pointer.version === 0) return true;
   return deleteLeftovers(deps, table, await table.directory.readVersion(table.pointer.version));
+}
+
+async function deleteDroppedTables({ metadata, store }: LeftoverDeps, scopeId: number): Promise<boolean> {
+  const scope = tableExportOf(metadata.view, scopeId);
+  if (scope === null) return true;
+  const directories = dropNotices(metadata.view).filter(mayHaveFiles).map(directoryOfNotice);
+  for (const directory of directories.filter((each) => streamDirectoryOfKey(each) === streamDirectory(scope.name))) {
+    if ((await deleteTableFiles(store, directory, () => !isGcHeld(metadata))) === null) return false;
+  }
+  return true;
 }
 
 async function deleteLeftovers({ metadata, store }: LeftoverDeps, { scopeId, directory }: Table, version: TableVersion): Promise<boolean> {

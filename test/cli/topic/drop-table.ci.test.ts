@@ -53,6 +53,29 @@ test("of the tables of a name that was used again, only the selected one is drop
   expect(await statesOf("/again")).toEqual(["current"]);
 });
 
+test("the table of a deleted stream is not taken for that of a new stream with its name", async () => {
+  await makeTable("/reused");
+  await pico("delete /reused");
+  await pico("create /reused");
+  expect(await pico("topic drop-table /reused --yes")).toMatch(/^2 .*only the table of an earlier stream; pass --id \d+/);
+  expect(await statesOf("/reused")).toEqual(["former"]);
+  await pico("delete /reused");
+  await eventually("it is dropped", async () => (await pico("topic drop-table /reused --yes")).endsWith("dropped=true\n"));
+});
+
+test("a new table does not add its misfits to those of the dropped one", async () => {
+  const misfits = async () => (await (await fetch(`${node.pico}/_streams/misfits`)).json()).filesStatus.misfits;
+  await pico("create /misfits --content-type application/json --files iceberg --columns n:long");
+  await pico("append /misfits", { input: '{"n":"many"}\n' });
+  await pico("topic flush /misfits");
+  const before = await misfits();
+  expect(Object.values(before)).toEqual([1]);
+  await pico("topic drop-table /misfits --yes");
+  await pico("topic set /misfits --files iceberg");
+  await pico("topic flush /misfits");
+  expect(await misfits()).toEqual(before);
+});
+
 test("the retention of a table is repeated in words, shown, and takes no unit", async () => {
   expect(await pico("create /kept --files iceberg --table-retention-days 90")).toContain("appended more than 90 whole days ago");
   expect(await pico("topic describe /kept")).toContain(" table-retention-days=90\n");

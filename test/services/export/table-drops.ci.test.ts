@@ -2,6 +2,7 @@
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { dropNotices, mayHaveFiles } from "../../../src/metadata/state/dropped-tables.ts";
 import { LATE_FILES_MS } from "../../../src/services/export/table-drops.ts";
+import { deleteLateTableFiles } from "../../../src/services/export/table-erasure.ts";
 import { advanceUntil } from "../../support/manual-clock.ts";
 import { type ErasureTestStage, recordOf, startErasureStage } from "./erasure-stage.ts";
 
@@ -18,7 +19,7 @@ async function startWithRow() {
     /** Of the first table, as is `drop`. */
     keys: () => [...stage.store.keys].filter((key) => key.startsWith(`${directory.key}/`)),
     drop: () => stage.wait(stage.core.files.drops.drop("/s", pointer.tableId)),
-    list: () => stage.wait(stage.core.files.drops.list("/s")),
+    list: async () => (await stage.wait(stage.core.files.drops.list("/s"))).tables,
   });
 }
 
@@ -63,6 +64,17 @@ test("a drop that fails halfway is completed after a restart, and the server the
   await stage.skip(LATE_FILES_MS);
   await advanceUntil(stage.clock, () => !dropNotices(stage.core.metadata.view).some(mayHaveFiles), { stepMs: 1000 });
   expect(stage.keys()).toEqual([]);
+});
+
+test("the last stage of an erasure does not end while a dropped table has files", async () => {
+  using stage = await startWithRow();
+  const { scopeId } = stage.table();
+  const deleteLateFiles = () => stage.wait(deleteLateTableFiles({ metadata: stage.core.metadata, store: stage.store }, scopeId));
+  stage.store.failsDeletes = true;
+  await expect(stage.drop()).rejects.toThrow("access denied");
+  await expect(deleteLateFiles()).rejects.toThrow("access denied");
+  stage.store.failsDeletes = false;
+  expect([await deleteLateFiles(), stage.keys()]).toEqual([true, []]);
 });
 
 test("the files stay until a backup has ended", async () => {

@@ -24,6 +24,7 @@ const StoredTables = t.Object(
         rowCount: t.Union([t.Integer(), t.Null()], { description: "Null if the table cannot be read" }),
       }),
     ),
+    isNameInUse: t.Boolean({ description: "Whether a stream or topic has the name now" }),
   },
   { $id: "StoredTables" },
 );
@@ -50,11 +51,11 @@ const list = route({
     200: {
       description: "The tables, of which there may be none",
       schema: StoredTables,
-      example: { tables: [{ id: 7, state: "current", location: LOCATION, rowCount: 1200 } satisfies StoredTable] },
+      example: { tables: [{ id: 7, state: "current", location: LOCATION, rowCount: 1200 } satisfies StoredTable], isNameInUse: true },
     },
     400: invalid("names under /_sys are reserved for the server"),
   },
-  handle: async ({ context, params }) => ({ tables: await context.files.drops.list(params.name) }),
+  handle: ({ context, params }) => context.files.drops.list(params.name),
 });
 
 const drop = route({

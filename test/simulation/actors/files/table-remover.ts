@@ -25,7 +25,7 @@ export class TableRemover extends ClientActor {
   async #drop(name: string): Promise<void> {
     const choice = this.prng.between(0, 1000);
     await this.shared.client.ask("drop table", { name: "", detail: name }, async (_service, _topics, { files }) => {
-      const tables = await files.drops.list(name);
+      const { tables } = await files.drops.list(name);
       const table = tables[choice % tables.length];
       if (table !== undefined) await files.drops.drop(name, table.id);
     });
