@@ -37,6 +37,8 @@ export interface Resumption {
 export class Traffic implements AsyncDisposable {
   /** Has the default settings. The loads share it, as the parts of an application do. */
   readonly client: PicoClient;
+  /** The history that the latest `untilCaughtUp` had to wait for longest. */
+  slowestName = "";
   phase: Phase = { name: "the start", isGraceful: true };
   readonly #histories: History[] = [];
   readonly #writers: Promise<void>[] = [];
@@ -91,6 +93,7 @@ export class Traffic implements AsyncDisposable {
         const start = history.nextNumber;
         await this.#untilProgress(`${history.name} writes`, () => history.hasWrittenFrom(start));
         await this.#untilProgress(`${history.name} is read`, () => history.missingBelow(start + 1).length === 0);
+        this.slowestName = history.name;
       }),
     );
   }

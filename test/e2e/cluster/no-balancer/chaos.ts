@@ -115,7 +115,7 @@ async function inject(name: string, nodeId: number, stage: Stage, resultCommands
     await fault.begin(stage, nodeId);
     await traffic.untilCaughtUp();
     const tookSeconds = ((performance.now() - startedMs) / 1000).toFixed(1);
-    console.log(`${new Date().toISOString()} all loads have caught up ${tookSeconds} s after ${traffic.phase.name} began`);
+    console.log(`${new Date().toISOString()} ${traffic.phase.name}: caught up after ${tookSeconds} s, last with ${traffic.slowestName}`);
   });
   await fault.end(stage, nodeId);
   await traffic.untilCaughtUp();
