@@ -1,5 +1,6 @@
 /** What a client learns about an append whose partitions fail or change. */
 import { expect, spyOn, test } from "bun:test";
+import { BATCH_RECORDS_MAX } from "../../../../src/domain/limits.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { PartlyStoredError } from "../../../../src/services/topics/partly-stored.ts";
@@ -44,6 +45,18 @@ test.each([
   const error = await settled(core.topics.append(REQUEST).catch((failure) => failure));
   expect(error.code).toBe(code);
   expect(error instanceof PartlyStoredError ? error.parts.map(({ segmentId }) => segmentId) : null).toEqual(listed && [...listed]);
+});
+
+test("other appends get their turn between the partitions of a very large one", async () => {
+  const core = await startTopic();
+  const partsOf = async (records: readonly NewRecord[]) => {
+    const result = await core.topics.append({ ...REQUEST, producer: null, records });
+    return result.kind === "stored" ? result.parts.map((part) => part.result) : [];
+  };
+  const many = Array.from({ length: 2 * BATCH_RECORDS_MAX }, (_, at) => RECORDS[at % RECORDS.length] as NewRecord);
+  const [large, small] = await settled(Promise.all([partsOf(many), partsOf(RECORDS)]));
+  expect(small.at(-1)?.startOffset).toBe(0);
+  expect(large.reduce((sum, { startOffset, nextOffset }) => sum + nextOffset - (startOffset ?? 0), 0)).toBe(many.length);
 });
 
 test("a guessed number of partitions becomes that of the first attempt, without a lookup unless the topic has just grown", async () => {
