@@ -99,7 +99,7 @@ function toKey(value: string, field: string, invalid: InvalidValue): string {
   const kind = KINDS_WITHOUT_KEY[value.charAt(0)];
   if (kind !== undefined) throw invalid(`has ${kind} in field ${JSON.stringify(field)}, but a key must be a string, a number or a boolean`);
   // Data frames and spreadsheets export the id 7 as 7.0, which must not become another key.
-  if (!value.startsWith('"')) return value.replace(/\.0+$/, "");
+  if (!value.startsWith('"')) return value.includes(".") ? value.replace(/\.0+$/, "") : value;
   const key = unquote(value);
   if (!key.isWellFormed()) throw invalid(`has an unpaired surrogate in field ${JSON.stringify(field)}, which UTF-8 cannot represent`);
   return key;

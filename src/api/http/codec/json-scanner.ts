@@ -126,6 +126,11 @@ export class JsonScanner {
         if (byte !== QUOTE) throw this.#invalid(at);
         this.#expected = "colon";
         at = this.#scanString(at + 1, stop);
+        // Nearly every key is followed by its colon at once, which saves a round of the loop.
+        if (at < stop && body[at] === COLON) {
+          this.#expected = "value";
+          at += 1;
+        }
       } else if (++this.#valueCount > valuesMax) {
         throw invalidBody(`body has more than ${valuesMax} JSON values, the most that a batch can need; remove unknown members`);
       } else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) {
