@@ -75,7 +75,7 @@ export function testContext(
     access: "auth_off",
     isReady: () => true,
     appendTargets: () => null,
-    eventTimes: { admit: (_name, records) => records },
+    eventTimes: { admit: (_name, records) => records, checkFor: () => () => {} },
     clock,
     random: systemRandom,
     log: collectedLog,

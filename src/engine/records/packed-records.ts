@@ -107,8 +107,12 @@ export class RecordPacker {
   #batchStart = 0;
   #recordStart = 0;
 
-  constructor(private readonly source: Uint8Array) {
-    this.#bodies = new Uint8Array(source.length);
+  /** `spareBytes` can be put after the end of the source. */
+  constructor(
+    private readonly source: Uint8Array,
+    spareBytes = 0,
+  ) {
+    this.#bodies = new Uint8Array(source.length + spareBytes);
     this.#meta = new ByteWriter(source.length < KIB ? 32 : 512);
   }
 
@@ -135,7 +139,7 @@ export class RecordPacker {
     bodies.copyWithin(length, from, to);
   }
 
-  /** Adds a byte to the open record's body, in place of at least one byte of the source. */
+  /** Adds a byte to the open record's body, in place of at least one byte of the source, or of a spare one. */
   put(byte: number): void {
     this.#bodies[this.#length++] = byte;
   }

@@ -17,6 +17,8 @@ export type IsKnownValid = (start: number, end: number, number: number) => boole
 
 export type ValueFinder = (body: Uint8Array, onValue: OnValue, isKnownValid?: IsKnownValid) => Steps<void>;
 
+export type BatchShape = "array" | "sequence";
+
 /** Reports each line that is not blank, without its line ending. A byte order mark is left out too, also where files were concatenated. */
 export function* findLines(body: Uint8Array, onValue: OnValue, isKnownValid?: IsKnownValid): Steps<void> {
   const isAllUtf8 = isUtf8(body);
@@ -72,7 +74,8 @@ export function* findElements(body: Uint8Array, onValue: OnValue): Steps<void> {
     report(at);
     from = at;
   };
-  const scanner = new JsonScanner(body, from, { arrayDepth: 1, onArrayMark, onNextValue });
+  const invalid = (at: number) => invalidBody(`body is not JSON: ${describeUnexpected(body, at)}, in line ${lineNumberAt(body, at)}`);
+  const scanner = new JsonScanner(body, from, { arrayDepth: 1, onArrayMark, onNextValue, invalid });
   while (!scanner.step()) yield;
   report(body.length);
 }
@@ -85,7 +88,7 @@ export function* findWholeValue(body: Uint8Array, onValue: OnValue): Steps<void>
 }
 
 /** Returns what kind of batch the body may be meant as, or null if it is one value that is not an array, or is not JSON. Never throws. */
-export function* findBatchShape(body: Uint8Array): Steps<"array" | "sequence" | null> {
+export function* findBatchShape(body: Uint8Array): Steps<BatchShape | null> {
   let hasNextValue = false;
   const onNextValue = (): void => {
     hasNextValue = true;
@@ -104,6 +107,14 @@ export function* findBatchShape(body: Uint8Array): Steps<"array" | "sequence" | 
 /** Returns the first byte from `start` on that is neither white space nor part of a leading byte order mark. */
 export function firstTokenOf(body: Uint8Array, start = 0): number | undefined {
   return body[skipSpace(body, hasByteOrderMark(body, start) ? start + BYTE_ORDER_MARK.length : start, body.length)];
+}
+
+/** A position after the body's final line feed counts as part of the last line. */
+function lineNumberAt(body: Uint8Array, position: number): number {
+  const end = Math.min(position, body.length - 1);
+  let number = 1;
+  for (let at = 0; at < end; at++) if (body[at] === LINE_FEED) number += 1;
+  return number;
 }
 
 function hasByteOrderMark(body: Uint8Array, at: number): boolean {

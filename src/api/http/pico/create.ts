@@ -1,7 +1,6 @@
 /** `PUT /{name}`: creates a stream, or confirms that it exists with the same settings. */
 
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
-import { isJsonLinesMime } from "../../../lib/encoding/mime.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { CreateRequest } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
@@ -10,13 +9,14 @@ import { parsePicoTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath } from "../../../wire/stream-name.ts";
 import { parseEpoch } from "../../../wire/time-parser.ts";
+import { newTarget } from "../pipeline/append-target.ts";
 import { rejectTickets } from "../pipeline/payload-records.ts";
 import { readSettingHeaders } from "../pipeline/setting-headers.ts";
 import { type Exchange, type HeaderRecord, requestedName } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { createConditionally } from "../server/preconditions.ts";
 import type { PicoContext } from "./context.ts";
-import { readPlainRequest } from "./plain/framing.ts";
+import { framingOf, readPlainRequest } from "./plain/framing.ts";
 import { picoResponse, stateHeaders } from "./responses.ts";
 import { picoCreateHeaders } from "./schemas.ts";
 import { decodePicoBody, isBatch } from "./sent-records.ts";
@@ -48,7 +48,7 @@ function impliedContentType(exchange: Exchange): string | undefined {
   const { headers } = exchange;
   if (isBatch(headers)) return headers[PICO_HEADERS.contentType];
   const request = readPlainRequest(exchange);
-  const isSplit = request.split ?? isJsonLinesMime(request.mime);
+  const isSplit = request.split ?? framingOf(request, newTarget("application/json", headers)) === "lines";
   return isSplit ? headers[PICO_HEADERS.contentType] || "application/json" : headers["content-type"];
 }
 

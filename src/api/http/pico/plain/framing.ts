@@ -3,6 +3,7 @@ import { isJsonLinesMime, isJsonMime, mimeOf, OCTET_STREAM } from "../../../../l
 import { PicoError } from "../../../../lib/errors.ts";
 import type { Feature } from "../../../../metadata/commands/features.ts";
 import type { FieldNames } from "../../../../services/values/record-fields.ts";
+import { PICO_HEADERS } from "../../../../wire/header-names.ts";
 import type { QueryParameters } from "../../../../wire/query.ts";
 import { invalidField } from "../../../../wire/schema-check.ts";
 import { EVENT_TIME_FIELD_PARAMETER, KEY_FIELD_PARAMETER, SPLIT_PARAMETER } from "../../../../wire/split-parameters.ts";
@@ -17,6 +18,9 @@ export type Framing = "lines" | "elements" | "whole";
 export interface PlainRequest {
   readonly mime: string;
   readonly isFromShipper: boolean;
+  /** A header gives the whole body one key. */
+  readonly hasKey: boolean;
+  readonly hasMessageId: boolean;
   /** Null if the parameter is absent. */
   readonly split: boolean | null;
   /** Null if no field is named. */
@@ -36,6 +40,8 @@ export function readPlainRequest(exchange: Exchange): PlainRequest {
   return {
     mime: mimeOf(headers["content-type"] ?? ""),
     isFromShipper: isFromShipper(headers),
+    hasKey: headers[PICO_HEADERS.key] !== undefined,
+    hasMessageId: Boolean(headers[PICO_HEADERS.messageId]),
     // The content type of a create is that of the stream, so only the parameter splits its body.
     split: readSplit(query) ?? (method === "PUT" ? false : null),
     fields: keyField === null && eventTimeField === null ? null : { keyField, eventTimeField },
@@ -43,18 +49,24 @@ export function readPlainRequest(exchange: Exchange): PlainRequest {
 }
 
 /** Whether the body is split, or would be for some stream. */
-export function mayBeSplit({ mime, isFromShipper, split }: PlainRequest): boolean {
-  return split ?? (isJsonLinesMime(mime) || isFromShipper);
+export function mayBeSplit({ mime, isFromShipper, split, fields }: PlainRequest): boolean {
+  return split ?? (isJsonLinesMime(mime) || isFromShipper || fields !== null);
 }
 
 /** `target` may be null only if it does not matter: if the parameter decides, or `mayBeSplit` is false. */
 export function framingOf(request: PlainRequest, target: AppendTarget | null): Framing {
   const isSplit = request.split ?? (target !== null && isSplitByDefault(request, target));
-  if (!isSplit) return "whole";
-  return isJsonLinesMime(request.mime) ? "lines" : "elements";
+  return isSplit ? splitFramingOf(request) : "whole";
 }
 
-function isSplitByDefault({ mime, isFromShipper }: PlainRequest, target: AppendTarget): boolean {
+export function splitFramingOf({ mime }: PlainRequest): Framing {
+  return isJsonLinesMime(mime) ? "lines" : "elements";
+}
+
+function isSplitByDefault(request: PlainRequest, target: AppendTarget): boolean {
+  const { mime, isFromShipper, fields } = request;
+  if (isMeantAsOneRecord(request, target)) return false;
+  if (isJsonLinesMime(target.mime)) return isFromShipper || fields !== null;
   // A stream without a type of its own may become one of JSON, or get typed columns, at any time.
   const takesJson = isJsonMime(target.mime) || target.mime === OCTET_STREAM;
   if (isJsonLinesMime(mime)) return takesJson;
@@ -63,11 +75,27 @@ function isSplitByDefault({ mime, isFromShipper }: PlainRequest, target: AppendT
   return isJsonMime(mime) ? takesJson : isJsonMime(target.mime) || target.expectsObjects;
 }
 
+/**
+ * Of several records with one key, compaction keeps only the last, even if it is turned on later. Of several with one message id, a queue
+ * keeps only the first. A shipper's headers are the same for all its batches, so its key does not name one of them.
+ */
+function isMeantAsOneRecord({ fields, hasKey, hasMessageId, isFromShipper }: PlainRequest, { isCompacted }: AppendTarget): boolean {
+  return fields === null && (hasMessageId || (hasKey && (isCompacted || !isFromShipper)));
+}
+
+/** Whether a body that `framingOf` leaves whole is split after all if it has several values, which would make a row of nulls. */
+export function splitsSeveralValues(request: PlainRequest, target: AppendTarget): boolean {
+  return request.split === null && target.expectsObjects && isJsonLinesMime(target.mime) && !isMeantAsOneRecord(request, target);
+}
+
 /** Returns the feature that the stream's owner must have, or null. An older one would store the body as one record, without its fields. */
 export function featureOfAppend(exchange: Exchange, targets: AppendTargets): Feature | null {
   if ((exchange.method !== "POST" && exchange.method !== "PUT") || exchange.name === null) return null;
   const request = readPlainRequest(exchange);
-  return request.fields !== null || framingOf(request, targets(exchange.name)) !== "whole" ? "splitAppends" : null;
+  const target = targets(exchange.name);
+  if (request.fields !== null || framingOf(request, target) !== "whole") return "splitAppends";
+  // The body is not read yet. With any other type it is probably one value, which need not wait for an upgrade.
+  return target !== null && isJsonLinesMime(request.mime) && splitsSeveralValues(request, target) ? "splitAppends" : null;
 }
 
 /** Throws `bad_request` if the request has one of the parameters. `what` names its body, which is not a plain one. */

@@ -65,6 +65,7 @@ const RECORDS_BODY: BodySpec = {
   description:
     `A batch of records if the content type is that of a JSON batch, or \`${PICO_BINARY_BATCH_TYPE}\`. ` +
     "With `application/x-ndjson` or `application/jsonl`, an append stores each line as a record if the stream is one of JSON, or has no type. " +
+    "With `Pico-Key` or `Pico-Message-Id`, that needs `split` or a field. " +
     "With any other type, such as `text/plain`, it is one record, stored byte for byte, unless `split` is true.",
   // Generators of clients warn about other types.
   contents: {

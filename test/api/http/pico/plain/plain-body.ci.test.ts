@@ -13,6 +13,8 @@ const EVENTS = [
   '{"page":"/b","user":{"id":"zo\\u00eb"},"at":1709294400001,"price":1.10}',
 ] as const;
 const LINES = `${EVENTS.join("\n")}\n`;
+/** The bodies in a stream whose type is not JSON. */
+const ENDED_EVENTS = EVENTS.map((event) => `${event}\n`);
 const ARRAY = `[${EVENTS.join(",")}]`;
 const NOON_MS = Date.parse("2024-03-01T12:00:00Z");
 
@@ -84,6 +86,9 @@ describe.each([
     expect(await refusalOf(post(url, `${LINES}\n{"page"}`))).toStartWith('400 line 4 is not JSON: unexpected "}"');
     expect(await refusalOf(post(`${url}?keyField=page`, `${LINES}{"id":1}`))).toBe('400 line 3 has no field "page" (its fields: "id")');
     expect(await refusalOf(post(`${url}?eventTimeField=at`, `${LINES}{"at":"soon"}`))).toStartWith('400 line 3 has "soon" in field "at"');
+    const future = post(`${url}?eventTimeField=at`, `${LINES}\n{"at":"2999-01-01T00:00:00Z"}\n{"at":"3999-01-01T00:00:00Z"}`);
+    expect(await refusalOf(future)).toMatch(/^400 the event time 2999-\S+ of line 4 is more than 3600000 ms ahead/);
+    expect(await refusalOf(post(`${url}?split=true`, `${LINES}\n{"page"}`, JSON_TYPE))).toMatch(/^400 body is not JSON: .*, in line 4$/);
     expect(await refusalOf(post(url, "1\n".repeat(10_001)))).toStartWith("413 body has more than 10000 lines");
     expect(await refusalOf(post(url, "\n\r\n"))).toStartWith("400 body holds no record");
     const compressed = gzipSync(LINES.repeat(10_000));
@@ -93,17 +98,94 @@ describe.each([
 });
 
 test.each([
-  ["no type", {}, "", [...EVENTS]],
+  ["no type", {}, "", ENDED_EVENTS],
   ["a type that ends in +json", { "content-type": "application/cloudevents+json" }, "", [...EVENTS]],
   ["the type of lines", LINES_TYPE, "", [LINES]],
-  ["the type of lines, with the parameter", LINES_TYPE, "?split=true", [...EVENTS]],
+  ["the type of lines, with the parameter", LINES_TYPE, "?split=true", ENDED_EVENTS],
+  ["the type of lines, with a key field", LINES_TYPE, "?keyField=page", ENDED_EVENTS],
+  ["the type of lines, with a field for event times", LINES_TYPE, "?eventTimeField=at", ENDED_EVENTS],
   ["the type of text", { "content-type": "text/plain" }, "", [LINES]],
   ["the type of JSON, with the parameter false", JSON_TYPE, "?split=false", [LINES]],
-  ["a schema format", { "pico-value-format": "registry" }, "", [...EVENTS]],
+  ["a schema format", { "pico-value-format": "registry" }, "", ENDED_EVENTS],
 ])("lines in a stream with %s", async (_, headers, query, bodies) => {
   const url = await newStream(headers);
   expect((await post(url + query, LINES)).status).toBe(200);
   expect(await bodiesOf(url)).toEqual(bodies);
+});
+
+describe("a Durable Streams reader gets one event on each line", () => {
+  const PRETTY = '[{"page":\r\n"/a"},\n{"page":"/b\\n"}]';
+  const read = async (url: string) => (await fetch(`${node.durableStreams}${new URL(url).pathname}?offset=-1`)).text();
+
+  test.each([
+    ["the type of lines", LINES_TYPE],
+    ["no type", {}],
+  ])("from a stream with %s", async (_, headers) => {
+    const url = await newStream(headers);
+    for (const query of ["?split=true", "?split=true&keyField=page"]) {
+      await post(url + query, EVENTS.join("\r\n\n"));
+      await post(url + query, EVENTS.join(""), JSON_TYPE);
+      await post(url + query, PRETTY, JSON_TYPE);
+    }
+    expect(await read(url)).toBe(`${LINES}${LINES}{"page":  "/a"}\n{"page":"/b\\n"}\n`.repeat(2));
+  });
+
+  test("from a stream that is created with its first lines", async () => {
+    const url = newUrl();
+    await fetch(`${url}?split=true`, { method: "PUT", headers: LINES_TYPE, body: LINES });
+    expect([await bodiesOf(url), await read(url)]).toEqual([ENDED_EVENTS, LINES]);
+  });
+});
+
+test("a stream of lines with typed columns splits several events, and stores any other body as it is", async () => {
+  const url = await newStream(LINES_TYPE, createWithColumns);
+  const others = ['{\n"page":"/c"\n}', "no JSON\nat all\n"];
+  for (const body of [LINES, ...others]) expect((await post(url, body)).status).toBe(200);
+  expect((await post(url, LINES, { "content-type": "text/plain" })).status).toBe(200);
+  expect(await refusalOf(post(url, `${LINES}{"page"}`))).toStartWith("400 line 3 is not JSON");
+  expect(await bodiesOf(url)).toEqual([...ENDED_EVENTS, ...others, ...ENDED_EVENTS]);
+});
+
+test("a future time in a line is ignored by a stream that keeps no event times", async () => {
+  const url = await newStream();
+  const body = JSON.stringify({ kafkaTimestampType: "LogAppendTime" });
+  await fetch(`${node.pico}/_streams${new URL(url).pathname}`, { method: "PATCH", headers: JSON_TYPE, body });
+  expect((await post(`${url}?eventTimeField=at`, '{"at":"2999-01-01T00:00:00Z"}')).status).toBe(200);
+});
+
+describe("lines with one key or one message id", () => {
+  const KEYED = { ...LINES_TYPE, "pico-key": "report" };
+  const COMPACTED = { "pico-compact": "true" };
+
+  test.each([
+    ["a compacted stream", COMPACTED, KEYED],
+    ["a compacted topic", { ...COMPACTED, ...JSON_TYPE, "pico-partitions": "2" }, KEYED],
+    ["a stream that may be compacted later", JSON_TYPE, KEYED],
+    ["a compacted stream, also from a shipper", COMPACTED, { ...KEYED, "user-agent": "Fluent-Bit" }],
+    ["a stream that may feed a queue", {}, { ...LINES_TYPE, "pico-message-id": "one" }],
+  ])("are one record of %s", async (_, settings, headers) => {
+    const url = await newStream(settings);
+    expect((await post(url, LINES, headers)).status).toBe(200);
+    expect(await bodiesOf(url)).toEqual([LINES]);
+  });
+
+  test("create a stream of their own type", async () => {
+    const url = newUrl();
+    await post(url, LINES, { ...KEYED, "pico-create": "true" });
+    expect((await fetch(url, { method: "HEAD" })).headers.get("content-type")).toBe("application/x-ndjson");
+    expect(await bodiesOf(url)).toEqual([LINES]);
+  });
+
+  test.each(["?split=true", "?eventTimeField=at"])("are refused by a compacted stream with %s", async (query) => {
+    const url = await newStream(COMPACTED);
+    expect(await refusalOf(post(url + query, LINES, KEYED))).toMatch(/^400 header Pico-Key .* compaction would keep only the last/);
+    expect(await bodiesOf(url)).toEqual([]);
+  });
+
+  test.each([JSON_TYPE, LINES_TYPE])("are refused by a stream with typed columns and %p", async (type) => {
+    const url = await newStream(type, createWithColumns);
+    expect(await refusalOf(post(url, LINES, KEYED))).toStartWith("400 body has several JSON values");
+  });
 });
 
 test("lines create a stream of JSON with Pico-Create, and get 404 without", async () => {
@@ -168,7 +250,7 @@ test("each line is a job of a queue, and has the request's delay", async () => {
 
 test("Pico-Key and Pico-Event-Time apply to every line", async () => {
   const url = await newStream();
-  await post(url, LINES, { ...LINES_TYPE, "pico-key": "k", "pico-event-time": String(NOON_MS) });
+  await post(`${url}?split=true`, LINES, { ...LINES_TYPE, "pico-key": "k", "pico-event-time": String(NOON_MS) });
   expect(await recordsOf(url)).toEqual(EVENTS.map((body) => ({ body, key: "k", eventTimeMs: NOON_MS })));
 });
 
@@ -180,7 +262,7 @@ test.each([
   ["?keyField=page", LINES, { ...LINES_TYPE, "pico-key": "k" }, "mutually exclusive"],
   ["?keyField=page", ARRAY, JSON_TYPE, "body is an array, so it has no field"],
   ["?keyField=page", '{"records":[{"body":"{}"}]}', { "content-type": PICO_JSON_BATCH_TYPE }, "keyField does not apply to a batch"],
-  ["", LINES, { ...LINES_TYPE, "pico-message-id": "one" }, "Pico-Message-Id names one record, but the body has 2"],
+  ["?split=true", LINES, { ...LINES_TYPE, "pico-message-id": "one" }, "Pico-Message-Id names one record, but the body has 2"],
 ])("an argument that cannot be followed is refused: %p, case %#", async (query, body, headers, message) => {
   const url = await newStream();
   expect(await refusalOf(post(url + query, body, headers))).toMatch(new RegExp(`^400 .*${message}`));

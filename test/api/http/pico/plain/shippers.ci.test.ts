@@ -2,8 +2,10 @@
  * Replays the requests of log shippers against a cluster that redirects. Those of Fluent Bit 5.2 were recorded. Those of Vector 0.65 and of
  * Logstash's HTTP output 6.0 are written from their sources.
  */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { gzipSync, zstdCompressSync } from "node:zlib";
+import { PicoError } from "../../../../../src/lib/errors.ts";
+import { Dispatcher } from "../../../../../src/services/topics/segments/dispatcher.ts";
 import { PICO_JSON_BATCH_TYPE } from "../../../../../src/wire/header-names.ts";
 import { startKafkaCluster } from "../../../kafka/support/nodes.ts";
 import { bodiesOf, create, createWithColumns, type HeaderValues, JSON_TYPE, LINES_TYPE, post, recordsOf, refusalOf } from "./requests.ts";
@@ -11,6 +13,8 @@ import { bodiesOf, create, createWithColumns, type HeaderValues, JSON_TYPE, LINE
 setDefaultTimeout(120_000);
 
 const EVENTS = ['{"date":1709294400.017471,"page":"/a"}', '{"date":1709294400.0237925,"page":"/a"}'];
+/** The bodies in a stream whose type is not JSON. */
+const ENDED_EVENTS = EVENTS.map((event) => `${event}\n`);
 const ARRAY = `[${EVENTS.join(",")}]`;
 const FLUENT_BIT = { "user-agent": "Fluent-Bit" };
 const VECTOR = { "user-agent": "Vector/0.65.0 (x86_64-unknown-linux-gnu)", "accept-encoding": "identity" };
@@ -75,6 +79,57 @@ describe.each([
   });
 });
 
+describe.each([
+  ["without typed columns", create],
+  ["with typed columns", createWithColumns],
+])("a stream of lines %s stores each event as a line", (_, creator) => {
+  test.each(SHAPES.filter(({ headers }) => headers !== LOGSTASH))("$name", async ({ headers, bodies, split }) => {
+    const [owner, other] = newUrls();
+    await creator(owner, LINES_TYPE);
+    for (const body of bodies) expect((await post(split ? `${other}?split=true` : other, body, headers)).status).toBe(200);
+    expect(await bodiesOf(owner)).toEqual(ENDED_EVENTS);
+  });
+});
+
+test("a shipper's batch with one key is split", async () => {
+  const [url] = newUrls();
+  await create(url);
+  await post(url, ARRAY, { ...VECTOR, ...JSON_TYPE, "pico-key": "host-1" });
+  expect(await recordsOf(url)).toMatchObject(EVENTS.map((body) => ({ body, key: "host-1" })));
+});
+
+// Logstash retries 429, 500, 502, 503 and 504. Vector and Fluent Bit retry those too.
+test.each([
+  ["storage_failed", 500],
+  ["storage_full", 500],
+  ["database_failed", 500],
+  ["fenced_node", 500],
+  ["durability", 500],
+  ["unknown_outcome", 500],
+  ["capacity_exceeded", 429],
+  ["unavailable", 200],
+] as const)("if one partition fails once with %s, the status is %d, and no event is lost", async (code, status) => {
+  const [url] = newUrls();
+  await create(url, { ...JSON_TYPE, "pico-partitions": "4" });
+  const events = Array.from({ length: 40 }, (_, id) => `{"id":${id}}`);
+  const { send } = Dispatcher.prototype;
+  let failsNext = false;
+  using _ = spyOn(Dispatcher.prototype, "send").mockImplementation(async function (this: Dispatcher, ...call: Parameters<typeof send>) {
+    const [operation, request, ...rest] = call;
+    if (operation !== "append" || !failsNext) return send.apply(this, call);
+    failsNext = false;
+    const others = await send.call(this, operation, { ...request, parts: request.parts.slice(1) } as typeof request, ...rest);
+    return [{ kind: "failed", error: new PicoError(code, "it failed") }, ...others];
+  } as never);
+  const sendBatch = (agent: HeaderValues) => post(`${url}?split=true&keyField=id`, `[${events.join(",")}]`, { ...agent, ...JSON_TYPE });
+  for (const agent of [FLUENT_BIT, VECTOR, LOGSTASH]) {
+    failsNext = true;
+    expect((await sendBatch(agent)).status).toBe(status);
+  }
+  if (status !== 200) expect((await sendBatch(FLUENT_BIT)).status).toBe(200);
+  expect(new Set(await bodiesOf(url))).toEqual(new Set(events));
+});
+
 test("Pico's own batches are still redirected", async () => {
   const [owner, other] = newUrls();
   await create(owner);
@@ -90,7 +145,7 @@ test.each([
   expect(await refusalOf(send())).toStartWith(`503 /logs${streamCount} does not exist yet; create it`);
   await create(owner, {});
   expect((await send()).status).toBe(200);
-  expect(await bodiesOf(owner)).toEqual(EVENTS);
+  expect(await bodiesOf(owner)).toEqual(ENDED_EVENTS);
 });
 
 test.each([...SHAPES])("$name can create its stream", async ({ headers, bodies, split }) => {

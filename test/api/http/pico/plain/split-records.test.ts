@@ -13,6 +13,8 @@ const OPTIONS: RecordOptions = {
   framing: "lines",
   bytesMax: MIB,
   refusesArrayLines: false,
+  endsLines: false,
+  checkTime: () => {},
   shared: { key: null, headers: [] },
   fields: null,
   subjectBytes: 0,
