@@ -187,7 +187,7 @@ export function exportWarning(name) {
     const { error = null, lagRecords, backfill } = (await readConfig(name)).filesStatus ?? {};
     return [
       error !== null && lagRecords !== 0 && `The export is failing, so the last records will be in no file: ${error}.`,
-      backfill !== undefined && "A backfill is unfinished, so the table may lack its new or changed columns.",
+      error !== null && backfill !== undefined && "A backfill is failing, so the table may lack its new columns and types.",
     ];
   });
 }

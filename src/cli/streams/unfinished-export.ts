@@ -34,8 +34,10 @@ export function describeUnfinishedExport(name: string, { error, lagRecords, back
   } else if (isSlow === true && lagRecords !== 0) {
     notes.push(`the export of ${name} was still waiting to write ${records}; it continues, and the node logs a warning if it gives up`);
   }
-  if (backfill !== undefined) {
-    const problem = `${name} had an unfinished backfill, so its table may lack the new or changed columns`;
+  if (backfill !== undefined && error === null) {
+    notes.push(`${name} had an unfinished backfill; it continues, and the node logs a warning if it gives up`);
+  } else if (backfill !== undefined) {
+    const problem = `${name} had an unfinished backfill that is failing, so its table may lack the new columns and types`;
     notes.push(`${problem}; take those fields from the bodies, which the table still has`);
   }
   return notes;

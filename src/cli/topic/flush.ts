@@ -12,11 +12,11 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
 import { printLines } from "../output/stream-lines.ts";
+import { describeBackfill } from "./backfill-note.ts";
 import { printColumnNotes } from "./column-notes.ts";
 
 /** The server waits for almost a minute each time. */
 const FLUSH_ATTEMPTS_MAX = 10;
-const BACKFILL_NOTE = "a backfill is still running, so the rows that it has not reached have their earlier values";
 
 export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
   name: "flush",
@@ -24,7 +24,7 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
   description: [
     "For a stream or topic with --files. Returns once every acknowledged record is in a file, or in a snapshot of the table, and prints their directory.",
     "Fails with the cause if the export is failing, or if it has not caught up after about ten minutes. The export continues either way.",
-    "It also waits for the backfill of a new or changed column, and says on stderr if values did not fit a typed column.",
+    "It also waits up to 20 seconds for the new columns of a small table. It says on stderr if a backfill is still running, or if values did not fit a typed column.",
   ],
   operands: [STREAM_OPERAND],
   flags: [defineCallFlag("--json", null, "print the location, the number of files and the lag as a JSON object", null)],
@@ -39,10 +39,7 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
     await printLines(self, [values.isOn("--json") ? JSON.stringify(status) : status.location]);
     // A body that is not JSON stays in its row for good, and no column could change that. The log and `pico topic describe` report it.
     printColumnNotes({ self, values }, status.columnNotes?.filter(({ kind }) => kind !== "bodies") ?? []);
-    if (status.backfill !== undefined) {
-      const command = `pico topic describe ${shellQuote(name)}${serverFlags(values)}`;
-      printNote(self, `${BACKFILL_NOTE}; for its progress, run: ${command}`);
-    }
+    if (status.backfill !== undefined) printNote(self, describeBackfill(name, status.backfill, values));
     return 0;
   },
 };

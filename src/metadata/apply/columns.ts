@@ -7,27 +7,18 @@ import { canWiden, type TypedColumn } from "../../domain/typed-column.ts";
 import type { Outcome } from "../commands/command.ts";
 import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
-import {
-  type ColumnSet,
-  type FormerColumns,
-  type FormerFields,
-  NO_COLUMNS,
-  type StoredColumn,
-  withFilesDue,
-} from "../state/table-export.ts";
-import type { MetadataState } from "../tables/state.ts";
+import { type ColumnSet, type FormerFields, isRunning, NO_COLUMNS, type StoredColumn } from "../state/table-export.ts";
+import { noteFormerColumns, startBackfill } from "./backfills.ts";
 import { isNameInUse, prefixedWith, standardNamesOf } from "./column-names.ts";
 import type { ApplyContext } from "./context.ts";
 import { changeTableExport, isDeletedScope, streamsOfScope, tableExportOf } from "./table-scope.ts";
 
-/** For each column. More than one is needed only if its type changes again before a backfill has finished. */
-const FORMER_COLUMNS_MAX = 8;
 /** For each column. More than one is needed only if its field changes again before the next file. */
 const FORMER_FIELDS_MAX = 4;
 
 export function applySetColumns(
   { state, atMs }: ApplyContext,
-  command: CommandOf<"set_columns" | "start_backfill" | "set_widening_columns">,
+  command: CommandOf<"set_columns" | "start_backfill" | "set_widening_columns" | "fill_columns">,
 ): Outcome {
   const { scopeId } = command;
   const columns: readonly TypedColumn[] = command.columns;
@@ -68,34 +59,16 @@ export function applySetColumns(
     const formerFields = isExported ? list.flatMap((column) => formerFieldsOf(column, before, scope.formerFields ?? [], atMs)) : [];
     if (formerFields.length > 0 || scope.formerFields !== undefined) changeTableExport(state, scopeId, { formerFields });
   }
-  if (isBackfill && scope.table !== undefined) {
-    startBackfill(state, scopeId);
+  const filledNames = command.type === "fill_columns" ? command.filledNames : null;
+  // The standard names are frozen before the first file is encoded.
+  const fillsColumns = filledNames !== null && ((filledNames.length > 0 && names.isFrozen) || isRunning(scope.backfill));
+  if (scope.table !== undefined && (isBackfill || fillsColumns)) {
+    const isNew = ({ id, name }: StoredColumn): boolean =>
+      id >= before.nextColumnId && (isBackfill || filledNames?.includes(name) === true);
+    startBackfill(state, scopeId, { refillsAll: isBackfill, newColumnIds: list.filter(isNew).map(({ id }) => id) });
     noteFormerColumns(state, scopeId, before);
   }
   return done();
-}
-
-/** Call it after the columns have changed, because a backfill has the id of their schema. */
-export function startBackfill(state: MetadataState, scopeId: number): void {
-  const { table, columns = NO_COLUMNS } = tableExportOf(state, scopeId) ?? {};
-  if (table === undefined) return;
-  const backfill = { id: columns.schemaId, doneRecords: 0, remainingRecords: null, staleVersion: table.version, error: null };
-  changeTableExport(state, scopeId, { backfill, table: withFilesDue(table) });
-}
-
-export function noteFormerColumns(state: MetadataState, scopeId: number, before: ColumnSet): void {
-  const { columns = NO_COLUMNS, formerColumns: known = [] } = tableExportOf(state, scopeId) ?? {};
-  const formerColumns = columns.list.flatMap((column) => formerColumnsOf(column, before, known));
-  if (formerColumns.length > 0 && supports(state, "formerColumns")) changeTableExport(state, scopeId, { formerColumns });
-}
-
-/** A column that gets another field has none, because its values may have come from the wrong one. */
-function formerColumnsOf(column: StoredColumn, before: ColumnSet, known: FormerColumns): FormerColumns {
-  const previous = before.list.find(({ name, path }) => name === column.name && path === column.path);
-  if (previous === undefined) return [];
-  const older = known.filter(({ successorId }) => successorId === previous.id);
-  if (previous.id === column.id) return older;
-  return [previous, ...older].slice(0, FORMER_COLUMNS_MAX).map(({ id, type }) => ({ id, type, successorId: column.id }));
 }
 
 function formerFieldsOf({ id, name, path }: StoredColumn, before: ColumnSet, known: FormerFields, atMs: number): FormerFields {

@@ -11,8 +11,16 @@ import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { Misfits } from "../commands/table-commands.ts";
 import { isTableProgress, NO_PROGRESS, scopeIdOf } from "../state/file-export.ts";
-import { type Backfill, isStaleFile, type StoredColumn, type TablePointer, withFilesDue } from "../state/table-export.ts";
+import {
+  type Backfill,
+  isFilledByBackfill,
+  isStaleFile,
+  type StoredColumn,
+  type TablePointer,
+  withFilesDue,
+} from "../state/table-export.ts";
 import type { MetadataState } from "../tables/state.ts";
+import { forgetReplacedColumns } from "./backfills.ts";
 import type { ApplyContext } from "./context.ts";
 import { finishedFile } from "./files.ts";
 import { exportedStream, isRejection } from "./stream.ts";
@@ -40,7 +48,12 @@ export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"
   // A file that was begun before a backfill can arrive at any time, and then reopens it.
   const isStale = command.isTable && backfill !== undefined && isStaleFile(plan.key, backfill);
   if (isStale) changeTableExport(state, scopeId, { backfill: addRemaining(backfill, recordCount) });
-  else addMisfits(state, scopeId, command.misfits);
+  const isCountedLater = ({ columnId }: Misfits): boolean => isStale && isFilledByBackfill(scope, columnId);
+  addMisfits(
+    state,
+    scopeId,
+    command.misfits.filter((misfits) => !isCountedLater(misfits)),
+  );
   if (table === undefined || !command.isTable) return done();
   const dueAtMs = isStale ? 0 : atMs + Math.min(Math.floor(intervalMs * COMMIT_DELAY_SHARE), COMMIT_DELAY_MS_MAX);
   const waiting = [...table.waiting, { key: plan.key, recordCount, dueAtMs }];
@@ -76,6 +89,7 @@ export function applyCommitTable(context: ApplyContext, command: CommandOf<"comm
       addMisfits(state, scopeId, command.filled.misfits);
       finishWidening(state, scopeId);
     }
+    forgetReplacedColumns(state, scopeId, schemaId);
     return { tableId, version, schemaId, waiting: table.waiting.slice(count), error: null };
   });
 }

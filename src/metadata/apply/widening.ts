@@ -11,10 +11,10 @@ import type { Outcome } from "../commands/command.ts";
 import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isTableProgress } from "../state/file-export.ts";
-import { isRunning, isStaleFile, NO_WIDENING, type StoredColumn, widenedColumnsOf } from "../state/table-export.ts";
+import { isRunning, isStaleFile, NO_WIDENING, type StoredColumn, type TableExport, widenedColumnsOf } from "../state/table-export.ts";
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
-import { noteFormerColumns, startBackfill } from "./columns.ts";
+import { noteFormerColumns, startBackfill } from "./backfills.ts";
 import type { ApplyContext } from "./context.ts";
 import { changeTableExport, storedStreamsOfScope, tableExportOf } from "./table-scope.ts";
 
@@ -28,13 +28,20 @@ export function applyWidenColumns({ state }: ApplyContext, { scopeId, columns: r
     return request !== undefined && widening.columnIds.includes(column.id) ? [{ ...column, type: request.to }] : [];
   });
   // Plain files do not wait for the backfill of a table that they have replaced.
-  const isImmediate = scope.table === undefined || storedStreamsOfScope(state, scopeId).some(({ files }) => files?.format === "parquet");
+  const hasPlainFiles = storedStreamsOfScope(state, scopeId).some(({ files }) => files?.format === "parquet");
+  const isImmediate = scope.table === undefined || hasPlainFiles || areAllHidden(scope, wider);
   if (wider.length === 0 && !(isImmediate && widening.pending.length > 0)) return rejected("not_due");
   // Without a table, a column keeps its id, and with that the count and the marks of the misfits that its earlier files still have.
   if (scope.table === undefined) changeTableExport(state, scopeId, { widening: { ...widening, pending: wider } });
   else if (wider.length > 0) startWidening(state, scopeId, wider);
   if (isImmediate) replaceNarrowColumns(state, scopeId);
   return done();
+}
+
+/** No reader sees a column that is still being filled, so new rows need not wait for its wider one. */
+function areAllHidden({ backfill, backfillDetails, widening = NO_WIDENING }: TableExport, columns: readonly StoredColumn[]): boolean {
+  if (!isRunning(backfill) || backfillDetails === undefined || widening.pending.length > 0) return false;
+  return columns.every(({ id }) => backfillDetails.newColumnIds.includes(id));
 }
 
 export function applyStopWidening({ state }: ApplyContext, { scopeId }: CommandOf<"stop_widening">): Outcome {
@@ -60,18 +67,21 @@ function startWidening(state: MetadataState, scopeId: number, wider: readonly St
   if (columns === undefined) return;
   const added = wider.map((column, at) => ({ ...column, id: columns.nextColumnId + at }));
   const kept = widening.pending.filter(({ name }) => added.every((column) => column.name !== name));
-  const pending = [...kept, ...added].map(withoutMisfits);
-  const list = columns.list.map(withoutMisfits);
+  const pending = [...kept, ...added];
+  const { list } = columns;
   const columnIds = remainingIds([...list, ...pending], [...widening.columnIds, ...added.map(({ id }) => id)]);
   changeTableExport(state, scopeId, {
     columns: { schemaId: columns.schemaId + 1, nextColumnId: columns.nextColumnId + added.length, list },
     widening: { columnIds, pending },
   });
-  startBackfill(state, scopeId);
-  // The records of a planned file are encoded again under another key. If the file exists, no snapshot ever lists it.
+  // The records of a planned file are encoded again under another key.
+  const abandonedKeys: string[] = [];
   for (const entry of storedStreamsOfScope(state, scopeId)) {
-    if (entry.files?.plan && isTableProgress(entry)) state.putStream({ ...entry, files: { ...entry.files, plan: null } });
+    if (!entry.files?.plan || !isTableProgress(entry)) continue;
+    abandonedKeys.push(entry.files.plan.key);
+    state.putStream({ ...entry, files: { ...entry.files, plan: null } });
   }
+  startBackfill(state, scopeId, { refillsAll: false, newColumnIds: added.map(({ id }) => id), abandonedKeys });
 }
 
 function replaceNarrowColumns(state: MetadataState, scopeId: number): void {
@@ -87,8 +97,4 @@ function replaceNarrowColumns(state: MetadataState, scopeId: number): void {
 
 function remainingIds(columns: readonly StoredColumn[], ids: readonly number[]): number[] {
   return columns.filter(({ id }) => ids.includes(id)).map(({ id }) => id);
-}
-
-function withoutMisfits(column: StoredColumn): StoredColumn {
-  return { ...column, misfitCount: 0 };
 }

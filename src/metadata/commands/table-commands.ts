@@ -96,6 +96,15 @@ export const TABLE_COMMANDS = {
    * a table that the view no longer has. `noticeId` must be a stream id that the proposer has reserved.
    */
   drop_table: { number: 185, since: 18, fields: { scopeId: optional(varint), tableId: varint, directory: text, noticeId: varint } },
+  /**
+   * Like `set_columns`. If the table may have rows, a backfill then fills the columns with these names, and keeps the values of the others.
+   * A running backfill starts again, even without any names.
+   */
+  fill_columns: {
+    number: 186,
+    since: 18,
+    fields: { scopeId: varint, columns: list(struct({ ...COLUMN_FIELDS, autoWiden: flag })), filledNames: list(text) },
+  },
 } satisfies CommandDefinitions;
 
 export type TableCommand = CommandIn<typeof TABLE_COMMANDS>;

@@ -16,7 +16,7 @@
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { PageBounds } from "../../engine/read/stream-reader.ts";
 import { concatBytes } from "../../lib/bytes.ts";
-import { PicoError, unavailable } from "../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { MIB } from "../../lib/units.ts";
@@ -28,13 +28,13 @@ import { sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { erasureMark } from "../../metadata/state/erasure-mark.ts";
-import { scopeIdOf } from "../../metadata/state/file-export.ts";
+import { isTableProgress, scopeIdOf } from "../../metadata/state/file-export.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import { backfillMark, type TableExport } from "../../metadata/state/table-export.ts";
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { adoptDirectoryNames } from "./directory-names.ts";
-import { columnsOfNewFile } from "./file-columns.ts";
+import { columnsOfNewRows, columnsOfPlainFile } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
 import { type RecordSource, readForExport } from "./final-records.ts";
 import type { FileColumn } from "./formats/column-extractor.ts";
@@ -89,6 +89,8 @@ export interface WrittenFile {
   /** The end of its records, to which the watermark then moves. */
   readonly to: number;
   readonly misfits: readonly Misfits[];
+  /** Absent if no file was needed. */
+  readonly planned?: { readonly key: string; readonly from: number };
 }
 
 interface EncodedFile extends WrittenFile {
@@ -135,12 +137,13 @@ export class FileWriter {
     const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
     const bytesMax = isTyped ? Math.min(this.fileBytes, this.deps.fileMemory.budgets.typedFileBytes) : this.fileBytes;
     const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
-    return this.#encode(entry, from, end, limits, async (file) => {
+    const written = await this.#encode(entry, from, end, limits, async (file) => {
       await this.#requireWideColumns(entry, file);
       const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : file.sizeBytes };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(entry, plan, file);
     });
+    return { ...written, planned: { key, from } };
   }
 
   get #recordBytesMax(): number {
@@ -164,6 +167,10 @@ export class FileWriter {
 
   /** Makes sure that the file of an earlier plan exists. The stream's `end` is below the plan's if it has lost a part of its WAL. */
   async resume(entry: StreamEntry, from: number, end: number, plan: FilePlan): Promise<WrittenFile> {
+    return { ...(await this.#completePlan(entry, from, end, plan)), planned: { key: plan.key, from } };
+  }
+
+  async #completePlan(entry: StreamEntry, from: number, end: number, plan: FilePlan): Promise<WrittenFile> {
     const { store } = this.deps;
     store.assertWritable?.();
     const unlimited = { format: plan.format, endMs: UNLIMITED, bytesMax: UNLIMITED, recordBytesMax: UNLIMITED };
@@ -181,11 +188,28 @@ export class FileWriter {
   }
 
   /** Moves the watermark. */
-  async finish(streamId: number, format: ExportFormat, { to, misfits }: WrittenFile, flushedIndex: number): Promise<void> {
+  async finish(streamId: number, format: ExportFormat, { to, misfits, planned }: WrittenFile, flushedIndex: number): Promise<void> {
     const isTable = format === "iceberg";
     if (!isTable && misfits.length === 0) return this.propose({ type: "finish_file", streamId, to, flushedIndex });
-    await this.propose({ type: "finish_typed_file", streamId, to, flushedIndex, isTable, misfits });
+    try {
+      await this.propose({ type: "finish_typed_file", streamId, to, flushedIndex, isTable, misfits });
+    } catch (error) {
+      if (error instanceof Superseded && isTable && planned !== undefined) await this.#deleteIfAbandoned(streamId, planned);
+      throw error;
+    }
     for (const { count } of misfits) this.counts.misfits += count;
+  }
+
+  /** A table's file can never join it if its plan is gone while the watermark has not moved. */
+  async #deleteIfAbandoned(streamId: number, { key, from }: NonNullable<WrittenFile["planned"]>): Promise<void> {
+    const { metadata, store, log } = this.deps;
+    const entry = metadata.view.streamById(streamId);
+    const progress = entry !== null && isTableProgress(entry) ? entry.files : entry?.otherFiles;
+    if (progress?.exportedOffset !== from || progress.plan?.key === key) return;
+    await store.delete([key]).catch((error: unknown) => {
+      if (!isPicoError(error)) throw error;
+      log.warn("failed to delete a table's unused files", { key, error });
+    });
   }
 
   /** Throws `Superseded` if a number of the file needs a wider column. */
@@ -215,7 +239,8 @@ export class FileWriter {
   }
 
   #columnsOf(entry: StreamEntry): readonly FileColumn[] {
-    return columnsOfNewFile(this.#exportOf(entry));
+    const scope = this.#exportOf(entry);
+    return isTableProgress(entry) ? columnsOfNewRows(scope) : columnsOfPlainFile(scope);
   }
 
   #prefixedOf(entry: StreamEntry): readonly string[] {

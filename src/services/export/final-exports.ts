@@ -1,6 +1,7 @@
 /**
  * Ends the final exports of deleted and expired streams (`metadata/state/final-export.ts`), which frees their records. The exporter and the
- * table committer write the files as for any flush. A stream's last owner is responsible for it, or the lease holder if it has none.
+ * table committer write the files as for any flush, and finish a running backfill.
+ * A stream's last owner is responsible for it, or the lease holder if it has none.
  *
  * No request can name such a stream any more, so nobody could free its records by hand. A failing export is therefore given up in the end.
  */
@@ -19,6 +20,7 @@ import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { type FinalExport, originalName } from "../../metadata/state/final-export.ts";
 import { isRunning } from "../../metadata/state/table-export.ts";
 import { type FinalTailSource, readFinalTail } from "./final-records.ts";
+import { awaitsBackfill } from "./table-lookup.ts";
 
 const LOOP_INTERVAL_MS = 1000;
 /** An export is given up only after it has failed for this long without any progress, unless the disk is nearly full. */
@@ -69,8 +71,9 @@ export class FinalExports {
     for (const streamId of metadata.view.streamIdsInFinalExport()) {
       const entry = metadata.view.streamById(streamId);
       if (entry?.finalExport === undefined || !this.#isResponsibleFor(entry)) continue;
-      if (isFlushComplete(metadata.view, entry)) due.push(entry);
-      else if (exportErrorOf(metadata.view, entry) !== null) {
+      const isFlushed = isFlushComplete(metadata.view, entry);
+      if (isFlushed && !this.#waitsForBackfill(entry)) due.push(entry);
+      else if (isFlushed ? this.#isBackfillFailing(entry) : exportErrorOf(metadata.view, entry) !== null) {
         const sinceMs = this.#failingSinceMs.get(streamId) ?? nowMs;
         failingSinceMs.set(streamId, sinceMs);
         if (this.#mayGiveUp(entry.finalExport, nowMs - sinceMs)) due.push(entry);
@@ -81,12 +84,23 @@ export class FinalExports {
     await Promise.all(Array.from(byScope, ([scopeId, entries]) => this.#endInScope(scopeId, entries)));
   }
 
+  /** The wait keeps the stream's records, for which a full disk has no room. */
+  #waitsForBackfill(entry: StreamEntry): boolean {
+    const { metadata, engine } = this.deps;
+    return awaitsBackfill(metadata.view, scopeIdOf(entry)) && !engine.space.isLow("objects");
+  }
+
+  #isBackfillFailing(entry: StreamEntry): boolean {
+    const { backfill, table } = tableExportOf(this.deps.metadata.view, scopeIdOf(entry)) ?? {};
+    return (backfill?.error ?? table?.error ?? null) !== null;
+  }
+
   async #endInScope(scopeId: number, entries: readonly StreamEntry[]): Promise<void> {
     const { metadata, log } = this.deps;
     const scope = tableExportOf(metadata.view, scopeId);
     await Promise.all(entries.map((entry) => this.#end(entry)));
     if (scope === null || !isRunning(scope.backfill) || tableExportOf(metadata.view, scopeId) !== null) return;
-    const problem = "removed a stream with an unfinished backfill, so its table lacks the new or changed columns";
+    const problem = "removed a stream with an unfinished backfill, so its table lacks the new columns and types";
     const fields = { stream: originalName(scope.name), rows: scope.backfill.remainingRecords ?? "unknown" };
     log.warn(`${problem}; take those fields from the bodies, which the table still has`, fields);
   }

@@ -37,7 +37,9 @@ test("a flush says that a backfill is still running", async () => {
   await pico("topic flush /slow");
   using _stuck = spyOn(backfill, "backfillFiles").mockRejectedValue(new PicoError("storage_failed", "the store is slow"));
   await pico("topic set /slow --backfill");
-  expect(await pico("topic flush /slow")).toContain("a backfill is still running, so the rows that it has not reached have their earlier");
+  const topic = new PicoClient({ url: node.pico }).topic("/slow");
+  await eventually("the count of the rows", async () => (await topic.settings()).filesStatus?.backfill?.remainingRecords === 1);
+  expect(await pico("topic flush /slow")).toContain("the backfill has filled 0 of 1 row, and the table gets new columns and types when");
 });
 
 test("a new column starts a backfill, and says so, unless that is turned off", async () => {
@@ -46,7 +48,9 @@ test("a new column starts a backfill, and says so, unless that is turned off", a
   await pico("topic flush /added");
   using _stuck = spyOn(backfill, "backfillFiles").mockRejectedValue(new PicoError("storage_failed", "the store is slow"));
   expect(await pico("topic set /added --columns a:long --no-backfill")).toBe("");
-  expect(await pico("topic set /added --columns b:long")).toContain("once a backfill has filled them in all rows");
+  expect(await pico("topic set /added --columns b:long")).toMatch(
+    /the backfill (has filled 0 of 1 row|is still counting).* run: pico topic describe/,
+  );
 });
 
 test("a flush names the unit of a time that was guessed before it, and leaves out bodies that are not JSON", async () => {

@@ -150,6 +150,10 @@ const golden: readonly (readonly [Command, string])[] = [
     { type: "set_widening_columns", scopeId: 7, columns: [{ name: "a", type: "long", path: "b", autoWiden: true }], isBackfill: false },
     "b4070101610201620100",
   ],
+  [
+    { type: "fill_columns", scopeId: 7, columns: [{ name: "a", type: "long", path: "b", autoWiden: true }], filledNames: ["a"] },
+    "ba0701016102016201010161",
+  ],
   [{ type: "widen_columns", scopeId: 7, columns: [{ columnId: 101, from: "long", to: "decimal(38,9)" }] }, "b507016502072609"],
   [{ type: "adopt_column_names", scopeId: 7, schemaId: 2, prefixed: ["a"], columnNames: ["b"] }, "b80702010161010162"],
   [{ type: "stop_widening", scopeId: 7 }, "b707"],
@@ -388,7 +392,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [197],
     [198],
     [180, 181, 182, 183, 184, 199, 230, 231, 232, 233, 234, 235],
-    [185, 203],
+    [185, 186, 203],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -40,6 +40,12 @@ test("a stream with an export has a row of version 4, and of version 5 with a ta
   expect(encodeRowValue(withBackfill).toHex()).toBe(`${tableHex.slice(0, -2)}2101040109020000`);
   expect(decodeRow("s7", encodeRowValue(withBackfill))).toEqual(withBackfill);
 
+  const replacedColumns = [{ id: 101, type: "long", successorId: 102 }];
+  const backfillDetails = { refillsAll: true, newColumnIds: [102], replacedColumns, abandonedKeys: ["k"] };
+  const withDetails = { kind: "stream", entry: { ...withTable.entry, backfillDetails } };
+  expect(encodeRowValue(withDetails).toHex()).toBe(`${tableHex.slice(0, -2)}280101660165026601016b00`);
+  expect(decodeRow("s7", encodeRowValue(withDetails))).toEqual(withDetails);
+
   const withFormer = { kind: "stream", entry: { ...withTable.entry, formerColumns: [{ id: 101, type: "long", successorId: 102 }] } };
   expect(encodeRowValue(withFormer).toHex()).toBe(`${tableHex.slice(0, -2)}230165026600`);
   expect(decodeRow("s7", encodeRowValue(withFormer))).toEqual(withFormer);

@@ -6,6 +6,7 @@ import { startTableStage } from "./table-stage.ts";
 
 type Stage = Awaited<ReturnType<typeof startTableStage>>;
 const [SEQ, VALUE, VALUE_BINARY] = [2, 7, 8];
+const WIDENING_N = '{"name":"n","type":"long","autoWiden":true}';
 
 /** In the order of the offsets, each of which must be in the table once. */
 async function column(stage: Stage, nameOrId: string | number): Promise<unknown[]> {
@@ -293,6 +294,112 @@ test("a backfill decodes each row again, and keeps its JSON only if that fails",
   expect(await column(stage, VALUE)).toEqual(['{"cents":500}', '{"cents":500}']);
   expect(await column(stage, "cents")).toEqual([500n, 500n]);
 });
+
+/** Has a row of `{"n":5,"m":6}`, whose schema's id now stands for the same fields in the other order. */
+async function startAfterReset(): Promise<Stage> {
+  const stage = await startTableStage();
+  const id = stage.registry.add(avroRecord("R", { n: "long", m: "long" }));
+  await useRegistry(stage);
+  await stage.setColumns(`[${WIDENING_N}]`);
+  await stage.append(framed(id, 5, 6));
+  await stage.flush();
+  const reset = new FakeRegistry();
+  reset.add(avroRecord("Other", { m: "long", n: "long" }));
+  stage.registry.get = (path) => reset.get(path);
+  await stage.restart();
+  return stage;
+}
+
+test("after a reset of the registry, new columns are filled from the stored JSON, and nothing else changes", async () => {
+  using stage = await startAfterReset();
+  await stage.setColumns("n:long,m:long,@type:string");
+  await finish(stage);
+  const columns = await Promise.all(["n", "m", "type", VALUE].map((name) => column(stage, name)));
+  expect(columns).toEqual([[5n], [6n], [null], ['{"n":5,"m":6}']]);
+  expect((await stage.status())?.misfits).toEqual({ n: 0, m: 0, type: 1 });
+});
+
+test("after a reset of the registry, a widening keeps the stored values", async () => {
+  using stage = await startAfterReset();
+  await stage.append({ n: 0.1 + 0.2 });
+  await stage.flush();
+  expect([await column(stage, "n"), (await column(stage, VALUE))[0]]).toEqual([[5, 0.1 + 0.2], '{"n":5,"m":6}']);
+});
+
+test("a backfill for new columns starts again for another one or another format, and still fills only those", async () => {
+  using stage = await startTableStage();
+  await stage.append(framed(stage.registry.add(avroRecord("R", { a: "long", b: "long", c: "long" })), 1, 2, 3), { a: 4, b: 5, c: 6 });
+  await stage.flush();
+  await stage.setColumns("a:long", false);
+  stage.store.fault = { keys: /merged/, when: "before" };
+  await stage.setColumns("a:long,b:long");
+  await stage.restart();
+  await stage.setColumns("a:long,b:long,c:long");
+  await useRegistry(stage);
+  stage.store.fault = null;
+  await finish(stage);
+  expect([await column(stage, "a"), await column(stage, "b"), await column(stage, "c")]).toEqual([
+    [null, null],
+    [2n, 5n],
+    [3n, 6n],
+  ]);
+});
+
+test("a new column does not cut short a backfill that the user has asked for", async () => {
+  using stage = await startWithPrices();
+  stage.store.fault = { keys: /merged/, when: "before" };
+  await stage.setColumns("price:double", true);
+  await stage.setColumns("price:double,item:string");
+  stage.store.fault = null;
+  await finish(stage);
+  expect([await column(stage, "price"), await column(stage, "item")]).toEqual([
+    [10, 19.99, null],
+    ["tea", "tea", "tea"],
+  ]);
+});
+
+test("the misfits that a late file has in a kept column are counted once", async () => {
+  using stage = await startWithPrices();
+  await stage.append({ price: "none", item: "rum" });
+  stage.store.fault = { keys: /\/\d+-3-\w+\.parquet$/, when: "before" };
+  await expect(stage.flush()).rejects.toThrow("access denied");
+  await stage.setColumns("price:long,item:long");
+  stage.store.fault = null;
+  await stage.flush();
+  await finish(stage);
+  expect((await stage.status())?.misfits).toEqual({ price: 3, item: 4 });
+});
+
+test.each(["is still being created", "exists, while its writer gets no response"])(
+  "a widening deletes a planned file that %s",
+  async (state) => {
+    using stage = await startTableStage();
+    await stage.setColumns(`[${WIDENING_N}]`);
+    await stage.append({ n: 1 });
+    const create = stage.store.createStreamed.bind(stage.store);
+    const held = Promise.withResolvers<string>();
+    const release = Promise.withResolvers<void>();
+    const isLate = state === "is still being created";
+    stage.store.createStreamed = async (key, ...rest) => {
+      stage.store.createStreamed = create;
+      held.resolve(key);
+      if (isLate) await release.promise;
+      const outcome = await create(key, ...rest);
+      await release.promise;
+      return outcome;
+    };
+    const { scopeId } = stage.table();
+    await settled(stage.core.metadata.propose({ type: "flush_files", scopeId }).outcome);
+    const key = await stage.wait(held.promise);
+    const columns = [{ columnId: 101, from: "long", to: "double" }] as const;
+    await settled(stage.core.metadata.propose({ type: "widen_columns", scopeId, columns }).outcome);
+    await stage.clock.advance(5000);
+    expect(stage.store.keys.has(key)).toBe(false);
+    release.resolve();
+    await stage.flush();
+    expect([stage.store.keys.has(key), await column(stage, "n")]).toEqual([false, [1]]);
+  },
+);
 
 test("while the registry is down the export waits, and a record that cannot be decoded keeps its bytes", async () => {
   using stage = await startTableStage();

@@ -7,6 +7,7 @@ import { startTableStage } from "./table-stage.ts";
 type Stage = Awaited<ReturnType<typeof startTableStage>>;
 
 const HOUR_MS = 3_600_000;
+const WIDENING_PRICE = '{"name":"price","type":"long","autoWiden":true}';
 
 function listed({ core: { metadata } }: Stage): string[] {
   return findRecentMisfits(metadata.view, metadata.databaseNowMs()).map(({ stream, column, count }) => `${stream} ${column} ${count}`);
@@ -76,4 +77,21 @@ test("a column that widens by itself is not listed", async () => {
   await addFile(stage, { price: 20 });
   await addFile(stage, { price: 19.99 });
   expect(listed(stage)).toEqual([]);
+});
+
+test.each([
+  ["a new column", (stage: Stage) => stage.setColumns(`[${WIDENING_PRICE},{"name":"item","type":"string"}]`)],
+  ["a backfill of all columns", (stage: Stage) => stage.setColumns(`[${WIDENING_PRICE}]`, true)],
+  ["a widening", (stage: Stage) => stage.append({ price: 0.5 })],
+])("%s neither lists earlier misfits again nor ends their listing", async (_change, change) => {
+  using stage = await startTableStage();
+  await stage.setColumns(`[${WIDENING_PRICE}]`);
+  await addFile(stage, { price: "free" }, "not JSON");
+  await stage.skip(20 * HOUR_MS);
+  await change(stage);
+  await stage.flush();
+  await stage.clock.advance(5000);
+  expect(listed(stage).sort()).toEqual(["/s null 2", "/s price 2"]);
+  await stage.skip(5 * HOUR_MS);
+  expect([listed(stage), (await stage.status())?.misfits?.price]).toEqual([[], 2]);
 });

@@ -157,6 +157,8 @@ test("a change of the columns keeps a widening that a backfill has started for a
   await stage.clock.advance(180_000);
   await appendNumbers(stage, "0.30000000000000004");
   await stage.flush();
+  await guess(stage, "long");
+  await stage.flush();
   // The backfill takes the newest day first.
   stage.store.fault = { keys: /2030-01-01\/merged/, when: "before" };
   await stage.setColumns('[{"name":"n","type":"long","autoWiden":true},{"name":"x","type":"string"}]', true);

@@ -85,7 +85,7 @@ const FILES_PATCH_MEMBERS = {
   }),
   backfill: t.Boolean({
     description:
-      "True lets a column change its type, and fills all typed columns of a table's rows in the background. By default, only a new column starts that. False leaves a new column null in the earlier rows",
+      "True lets a column change its type, and fills all typed columns of a table's rows in the background. By default, only a new column is filled. False leaves a new column null in the earlier rows",
   }),
   filesStatus: t.Unknown({ description: "Ignored, so that a configuration can be sent back as it is" }),
 };

@@ -24,9 +24,8 @@ export interface FilesChanges {
   /** Replaces the typed columns, so one that is left out is dropped. `path` defaults to the name. A type changes only with `backfill`. */
   readonly columns?: readonly (Omit<TypedColumn, "path"> & { readonly path?: string })[] | null;
   /**
-   * Fills the typed columns of all rows that the table already has, in the background. The table shows a new or changed column once that
-   * has ended, for which `flushFiles` waits. False leaves a new column null in those rows.
-   * @default true if a column is new
+   * True fills all typed columns of the table's rows again, in the background. By default only a new column is filled, and false leaves it
+   * null in those rows. The table gets new columns and types when the backfill ends. `flushFiles` waits for that only if the table is small.
    */
   readonly backfill?: boolean;
   /** Turns files on or changes their format. Null turns them off. */

@@ -17,11 +17,16 @@ export interface FileColumn extends TypedColumn {
   readonly id: number;
   /** For a backfill: the ids and types that the column had before its type changed. */
   readonly former?: readonly Pick<FileColumn, "id" | "type">[];
+  /** For a backfill: the column keeps its stored values, so nothing is extracted for it. @default false */
+  readonly isKept?: boolean;
   /** For new rows: the column's earlier fields, oldest first. A record that lacks today's field uses the one that was set at its append. */
   readonly formerFields?: readonly { readonly path: string; readonly untilMs: number }[];
 }
 
-export type ExtractedRecord = Pick<FileRecord, "timestampMs" | "body" | "payload" | "decodedBody" | "bodyWithTypes" | "typedValues">;
+export type ExtractedRecord = Pick<
+  FileRecord,
+  "timestampMs" | "body" | "payload" | "decodedBody" | "bodyForColumns" | "bodyWithTypes" | "typedValues"
+>;
 
 interface Slot {
   readonly column: FileColumn;
@@ -71,7 +76,9 @@ export class ColumnExtractor {
   }
 
   /** Returns the record's value for each column. The next call overwrites them. */
-  valuesOf({ timestampMs, body, payload, decodedBody, bodyWithTypes, typedValues }: ExtractedRecord): readonly (ColumnValue | null)[] {
+  valuesOf(record: ExtractedRecord): readonly (ColumnValue | null)[] {
+    const { timestampMs, body, payload, bodyWithTypes, typedValues } = record;
+    const decodedBody = record.bodyForColumns ?? record.decodedBody;
     if (this.#slots.length === 0) return this.#values;
     if (payload !== undefined) {
       for (const slot of this.#slots) countMisfit(slot, ["payload"]);

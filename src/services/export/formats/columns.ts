@@ -20,6 +20,8 @@ export interface FileRecord extends StoredRecord {
   readonly decodedBody?: Uint8Array | null | undefined;
   /** Whether `decodedBody` has half of a surrogate pair. Typed columns still take its other fields, but it fits no column of JSON. */
   readonly hasHalfSurrogate?: boolean | undefined;
+  /** The JSON for new columns of a table's row that was stored without it. The row's `value` does not get it. */
+  readonly bodyForColumns?: Uint8Array | undefined;
   /** Like `decodedBody`, with the names of its types. Present only if a column has a path with `@type`, and the schema is available. */
   readonly bodyWithTypes?: Uint8Array | undefined;
   /** Present if the record was read back from a table, whose files can mix segments. */

@@ -1,6 +1,6 @@
 /**
- * One step of a backfill: rewrites some of the files that are older than it, with the same records, from whose bodies it takes every
- * typed value again. A commit then swaps them.
+ * One step of a backfill: rewrites some of the files that are older than it, with the same records, from whose bodies it takes the
+ * values of the columns that it fills. A commit then swaps them.
  *
  * The names of the table's files say what is left, so any node can continue after a crash.
  */
@@ -72,5 +72,5 @@ export async function backfillFiles(
   }
   const misfits = [...counts].map(([columnId, count]): Misfits => ({ columnId, count }));
   const filled = { backfillId: options.backfill.id, recordCount: recordsOf(outputs), misfits };
-  return { inputs, outputs, filled, marks: allMarks };
+  return { inputs, outputs, filled, changesValues: options.keepsStoredJson !== true, marks: allMarks };
 }

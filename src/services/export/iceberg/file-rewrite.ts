@@ -35,7 +35,7 @@ export interface MergeDeps {
 
 export type InputFile = Omit<DataFile, "metrics">;
 
-export interface RewriteOptions extends Pick<FileOptions, "framedParts" | "isCopy" | "prefixed" | "omittedRows"> {
+export interface RewriteOptions extends Pick<FileOptions, "framedParts" | "isCopy" | "keepsStoredJson" | "prefixed" | "omittedRows"> {
   /** They must be at least as new as the files. */
   readonly columns: readonly FileColumn[];
   /** The table's latest, which must have finished unless this rewrite is a part of it. */

@@ -2,8 +2,10 @@
  * Decides which typed columns a version of a table shows, so that no reader takes a value that is still to come for a null. Pure.
  *
  * - A column joins the schema only when its backfill has ended. Until then the files have it, and a query that names it fails.
+ *   If it replaces a column of another type, the table shows that one meanwhile.
  * - A reader that follows the snapshots reads each appended file by field ids, and gets null for an id that the file lacks. So the snapshot
  *   that drops an id, or that adds a backfilled one, has no parent. Such a reader fails there, whichever operations it skips.
+ *   Nor has a snapshot that fills the shown columns again, because the appended files have their earlier values (`next-version.ts`).
  */
 import type { Snapshot, TableVersion } from "./table-metadata.ts";
 import { type TableColumns, tableSchemaOf } from "./table-schema.ts";
@@ -17,6 +19,11 @@ export function isPartialSchema(schemaId: number): boolean {
   return schemaId >= PARTIAL_SCHEMA_ID_OFFSET;
 }
 
+/** Returns the id of the list of columns from which a table's schema was made. */
+export function listIdOf(schemaId: number): number {
+  return schemaId % PARTIAL_SCHEMA_ID_OFFSET;
+}
+
 /** Whether a table with this schema needs no commit for its columns. */
 export function isSchemaCurrent(schemaId: number, columns: TableColumns): boolean {
   return schemaId === columns.schemaId || (columns.isFilling === true && schemaId === columns.schemaId + PARTIAL_SCHEMA_ID_OFFSET);
@@ -26,8 +33,13 @@ export function isSchemaCurrent(schemaId: number, columns: TableColumns): boolea
 export function publishedColumns(columns: TableColumns, base: History | null): TableColumns {
   if (columns.isFilling !== true) return columns;
   const knownIds = fieldIdsOf(base, base?.snapshots.at(-1));
-  const list = columns.list.filter(({ id }) => knownIds.includes(id));
-  return list.length === columns.list.length ? columns : { ...columns, list, schemaId: columns.schemaId + PARTIAL_SCHEMA_ID_OFFSET };
+  if (columns.list.every(({ id }) => knownIds.includes(id))) return columns;
+  const list = columns.list.flatMap((column) => {
+    if (knownIds.includes(column.id)) return [column];
+    const shown = columns.replaced?.find(({ id, successorId }) => successorId === column.id && knownIds.includes(id));
+    return shown === undefined ? [] : [{ ...column, id: shown.id, type: shown.type }];
+  });
+  return { ...columns, list, schemaId: columns.schemaId + PARTIAL_SCHEMA_ID_OFFSET };
 }
 
 /** Whether the snapshot after `parent`, which has these published columns, must not name it as its parent. */

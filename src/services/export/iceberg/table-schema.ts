@@ -1,7 +1,7 @@
 /** The schema and the partitioning of a table, as Iceberg writes them in JSON. The field ids are those of the Parquet files. */
 import { type Column, exportedName, prefixedAmong } from "../../../domain/standard-columns.ts";
 import type { ColumnType } from "../../../domain/typed-column.ts";
-import { type ColumnSet, FIRST_COLUMN_ID } from "../../../metadata/state/table-export.ts";
+import { type ColumnSet, FIRST_COLUMN_ID, type FormerColumns } from "../../../metadata/state/table-export.ts";
 
 export interface TableSchema {
   readonly type: "struct";
@@ -22,6 +22,8 @@ export interface TableColumns extends ColumnSet {
   readonly prefixed?: readonly string[];
   /** Some rows still wait for a backfill, so a column that the table lacks must wait too (`published-columns.ts`). @default false */
   readonly isFilling?: boolean;
+  /** The table goes on showing these while the columns that replace them wait. @default none */
+  readonly replaced?: FormerColumns;
 }
 
 export const DAY_FIELD = { "source-id": 3, "field-id": 1000, name: "timestamp_day", transform: "day" } as const;

@@ -5,6 +5,7 @@
  * at the same time. A column gets a new id with its new type, and so starts without marks.
  *
  * The option `column-misfit-at:{column id}` has the database time at which the column last met a misfit, to within an hour.
+ * A backfill meets the earlier misfits again, so it sets that time only for a new kind of them.
  */
 
 import type { Logger } from "../../../lib/telemetry/log.ts";
@@ -12,7 +13,7 @@ import { isDeletedScope, streamsOfScope, tableExportOf } from "../../../metadata
 import type { StreamOptions } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { originalName } from "../../../metadata/state/final-export.ts";
-import { isRunning, type StoredColumn, widenedColumnsOf } from "../../../metadata/state/table-export.ts";
+import { isFilledByBackfill, isRunning, type StoredColumn, widenedColumnsOf } from "../../../metadata/state/table-export.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { ColumnNote } from "../../../wire/files-status.ts";
 import { type ColumnMarks, essentialMarks, type Mark } from "../formats/column-marks.ts";
@@ -26,7 +27,10 @@ const MISFIT_TIME_STEP_MS = 3_600_000;
 interface Scope extends ExportedColumns {
   readonly columns: readonly StoredColumn[];
   readonly options: StreamOptions;
-  readonly isBackfilling: boolean;
+  /** The columns whose misfits a running backfill is counting again. */
+  readonly recountedIds: readonly number[];
+  /** By the id of each column that is to replace a narrower one, the id of that. */
+  readonly narrowIds: ReadonlyMap<number, number>;
   readonly wideningIds: readonly number[];
 }
 
@@ -47,7 +51,7 @@ export function columnNotesOf(view: View, scopeId: number): ColumnNote[] {
   const scope = findScope(view, scopeId);
   if (scope === null) return [];
   // A backfill counts from 0 again, and keeps the marks of the columns that it does not change.
-  const mayHaveMisfits = ({ misfitCount }: StoredColumn): boolean => misfitCount > 0 || scope.isBackfilling;
+  const mayHaveMisfits = ({ id, misfitCount }: StoredColumn): boolean => misfitCount > 0 || scope.recountedIds.includes(id);
   const notes = scope.columns.flatMap((column) => {
     const marks = marksIn(scope.options, column.id);
     if (hasUnmarkedMisfits(column, marks)) return [unmarkedMisfitNote(scope, column), timeUnitNote(column, marks)];
@@ -76,14 +80,14 @@ export class MarkRecorder {
    * Stores the marks that are new, and logs the notes that they bring. Most calls need no command.
    * Call it before the misfits are counted, so that no node shows a count without its remedy.
    */
-  async record(scopeId: number, found: readonly ColumnMarks[]): Promise<void> {
+  async record(scopeId: number, found: readonly ColumnMarks[], { isBackfill = false } = {}): Promise<void> {
     if (found.length === 0) return;
-    const turn = this.#lastTurn.then(() => this.#record(scopeId, found));
+    const turn = this.#lastTurn.then(() => this.#record(scopeId, found, { isBackfill }));
     this.#lastTurn = Promise.allSettled([turn]);
     await turn;
   }
 
-  async #record(scopeId: number, found: readonly ColumnMarks[]): Promise<void> {
+  async #record(scopeId: number, found: readonly ColumnMarks[], { isBackfill }: { readonly isBackfill: boolean }): Promise<void> {
     const { metadata } = this.deps;
     const scope = findScope(metadata.view, scopeId);
     if (scope === null) return;
@@ -92,13 +96,15 @@ export class MarkRecorder {
       const added = found.flatMap(({ columnId, marks }) => (columnId === column.id ? marks : []));
       // With only these marks, the column's earlier misfits would pass for such bodies too.
       const kept = hasUnmarkedMisfits(column, before) ? added.filter((mark) => !isBodyMark(mark)) : added;
-      return { column, before, after: essentialMarks([...before, ...kept]), hasNewMisfits: !added.every(isTimeMark) };
+      const after = essentialMarks([...before, ...kept]);
+      const news = isBackfill ? after.filter((mark) => !isKnownMisfit(scope, column.id, mark)) : added;
+      return { column, before, after, hasNewMisfits: !news.every(isTimeMark) };
     });
     const wanted = new Set(columns.flatMap(({ column, after }) => after.map((mark) => optionOf(column.id, mark))));
     const missing = [...wanted].filter((name) => scope.options[name] === undefined);
-    const times = newMisfitTimes(scope.options, columns, Math.floor(metadata.databaseNowMs()));
+    const times = newMisfitTimes(scope, columns, Math.floor(metadata.databaseNowMs()));
     if (missing.length === 0 && times.length === 0) return;
-    for (const { id } of scope.columns) wanted.add(timeOptionOf(id));
+    for (const id of [...scope.columns.map((column) => column.id), ...scope.narrowIds.values()]) wanted.add(timeOptionOf(id));
     const isOwn = (name: string): boolean => name.startsWith(OPTION_PREFIX) || name.startsWith(TIME_OPTION_PREFIX);
     const outdated = Object.keys(scope.options).filter((name) => isOwn(name) && !wanted.has(name));
     const options = Object.fromEntries([...outdated.map((name) => [name, null]), ...missing.map((name) => [name, true]), ...times]);
@@ -131,12 +137,20 @@ function findScope(view: View, scopeId: number): Scope | null {
   const entry = tableExportOf(view, scopeId);
   if (entry?.columns === undefined) return null;
   const isTable = streamsOfScope(view, scopeId)[0]?.files?.format === "iceberg";
+  const columns = widenedColumnsOf(entry);
+  const isRecounted = (id: number): boolean => isTable && isRunning(entry.backfill) && isFilledByBackfill(entry, id);
+  const narrowIds = new Map<number, number>();
+  for (const narrow of entry.columns.list) {
+    const wider = entry.widening?.pending.find(({ name }) => name === narrow.name);
+    if (wider !== undefined) narrowIds.set(wider.id, narrow.id);
+  }
   return {
     name: originalName(entry.name),
     isTable,
     isDeleted: isDeletedScope(entry),
-    isBackfilling: isTable && isRunning(entry.backfill),
-    columns: widenedColumnsOf(entry),
+    recountedIds: columns.map(({ id }) => id).filter(isRecounted),
+    narrowIds,
+    columns,
     wideningIds: entry.widening?.columnIds ?? [],
     prefixed: entry.standardNames?.prefixed ?? [],
     options: entry.settings.options ?? {},
@@ -148,10 +162,25 @@ function hasUnmarkedMisfits({ misfitCount }: StoredColumn, marks: readonly Mark[
   return misfitCount > 0 && marks.every(isTimeMark);
 }
 
-/** Returns the options for the columns that have met misfits, unless their stored times are recent enough. */
-function newMisfitTimes(options: StreamOptions, changes: readonly MarkChange[], nowMs: number): [name: string, atMs: number][] {
-  const isOutdated = (columnId: number): boolean => nowMs - (lastMisfitAtMs(options, columnId) ?? 0) >= MISFIT_TIME_STEP_MS;
-  return changes.flatMap(({ column: { id }, hasNewMisfits }) => (hasNewMisfits && isOutdated(id) ? [[timeOptionOf(id), nowMs]] : []));
+/** Whether a backfill that meets this mark has only met misfits of which the user was told before. A wider column loses no further value. */
+function isKnownMisfit(scope: Scope, columnId: number, mark: Mark): boolean {
+  const concernedIds = isBodyMark(mark) ? scope.columns.map(({ id }) => id) : [columnId];
+  return narrowMisfitAtMs(scope, columnId) !== null || concernedIds.some((id) => marksIn(scope.options, id).includes(mark));
+}
+
+function narrowMisfitAtMs({ narrowIds, options }: Scope, columnId: number): number | null {
+  const narrowId = narrowIds.get(columnId);
+  return narrowId === undefined ? null : lastMisfitAtMs(options, narrowId);
+}
+
+/** Returns the options for the columns that have met misfits, unless their stored times are recent enough. A wider column inherits its time. */
+function newMisfitTimes(scope: Scope, changes: readonly MarkChange[], nowMs: number): [name: string, atMs: number][] {
+  return changes.flatMap(({ column: { id }, hasNewMisfits }): [string, number][] => {
+    const storedMs = lastMisfitAtMs(scope.options, id);
+    if (hasNewMisfits) return nowMs - (storedMs ?? 0) >= MISFIT_TIME_STEP_MS ? [[timeOptionOf(id), nowMs]] : [];
+    const inheritedMs = storedMs === null ? narrowMisfitAtMs(scope, id) : null;
+    return inheritedMs === null ? [] : [[timeOptionOf(id), inheritedMs]];
+  });
 }
 
 function timeOptionOf(columnId: number): string {

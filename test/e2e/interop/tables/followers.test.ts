@@ -56,6 +56,7 @@ const BEHIND = { pyiceberg: ["behind"], spark: ["behind"] };
 const CHANGES: readonly Change[] = [
   { name: "a merge", run: merge, stops: NONE },
   { name: "a new column", run: (scene) => changeColumns(scene, [N, M]), stops: ALL },
+  { name: "a backfill of a column that was added without one", run: fillLater, stops: ALL },
   { name: "a widening", run: ({ add }) => add(19.99), stops: ALL },
   { name: "a new type", run: (scene) => changeColumns(scene, [{ name: "n", type: "double" }], { isBackfill: true }), stops: ALL },
   { name: "a dropped column", run: (scene) => changeColumns(scene, []), stops: ALL },
@@ -79,6 +80,12 @@ async function changeColumns(
 ): Promise<void> {
   await stage.setColumns(JSON.stringify(columns), isBackfill);
   await advanceUntil(stage.clock, () => !isRunning(stage.table().backfill), { stepMs: 1000 });
+}
+
+async function fillLater(scene: Scene): Promise<void> {
+  await scene.stage.setColumns(JSON.stringify([N, M]), false);
+  await scene.stage.flush();
+  await changeColumns(scene, [N, M], { isBackfill: true });
 }
 
 async function waitHours({ stage, poll }: Scene, ...durations: readonly number[]): Promise<void> {
