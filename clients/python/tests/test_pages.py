@@ -49,6 +49,20 @@ def test_only_a_real_claim_check_has_a_payload(node, pico, name):
     assert [(record.payload, record.json()) for record in stream.read(2)] == [(None, json.loads(real.body))]
 
 
+@pytest.mark.parametrize("create_headers", [None, {"pico-partitions": "1"}], ids=["stream", "topic"])
+def test_a_page_with_payloads_is_downloaded_once(node, pico, start_proxy, name, create_headers):
+    node.request("PUT", f"/{name}", headers=create_headers)
+    stream = pico.stream(name)
+    stream.append("small")
+    stream.append_payload(b"named", file_name="Zürich.txt")
+    stream.append_payload(b"unnamed", headers={"pico-file-name": b"\xff"})
+    proxy = start_proxy()
+    [small, *records] = Client(proxy.url).stream(name).read()
+    assert len(proxy.requests) == 1
+    assert small.payload is None
+    assert [(record.payload.file_name, record.payload.read()) for record in records] == [("Zürich.txt", b"named"), (None, b"unnamed")]
+
+
 def test_a_reader_goes_on_between_pages_with_and_without_payloads(node, pico, name):
     stream = pico.stream(name)
     stream.append("before", create=True)

@@ -15,6 +15,7 @@ from ._event_time import stored_event_time
 from ._http.messages import Request, Response
 from ._http.transport import Transport
 from ._paths import query
+from ._payload import FILE_NAME_BYTES_MAX, FILE_NAME_HEADER, Payload
 from ._records import Record
 
 STREAM_VERSION = 1
@@ -48,9 +49,15 @@ def read_page(transport: Transport, path: str, parameters: Mapping[str, object],
         records = decode_page(response.body)
     except ValueError:
         raise response.malformed("is not a page of records") from None
-    if not _may_have_payloads(response.body, records):
+    # One search of the whole page is much faster than a look at each record.
+    if CLAIM_CHECK_START not in response.body:
         return response, records
-    # Any client can store a body that looks like a claim check, and only a page in JSON says which ones are real.
+    claims = [record for record in records if record.body and record.body.startswith(CLAIM_CHECK_START)]
+    if len(claims) == (response.number("pico-payload-count") or 0):
+        for record in claims:
+            record.payload = _payload_of(transport, record)
+        return response, records
+    # Some of the bodies only look like claim checks, and only a page in JSON says which ones.
     response = transport.attempt(Request("GET", path + query({**parameters}), wait=wait))
     return response, [] if response.status == 204 else [Record(transport, item) for item in response.json()]
 
@@ -64,9 +71,11 @@ def stream_tag_of(response: Response) -> str | None:
         return None
 
 
-def _may_have_payloads(page: bytes, records: list[Record]) -> bool:
-    # One search of the whole page is much faster than a look at each record.
-    return CLAIM_CHECK_START in page and any(record.body and record.body.startswith(CLAIM_CHECK_START) for record in records)
+def _payload_of(transport: Transport, record: Record) -> Payload:
+    """A header whose value cannot be a file name stays an ordinary header."""
+    name = record.headers.get(FILE_NAME_HEADER)
+    is_name = isinstance(name, str) and 0 < len(name.encode()) <= FILE_NAME_BYTES_MAX
+    return Payload(transport, {**record.json()["payload"], "fileName": name if is_name else None})
 
 
 def decode_page(page: bytes) -> list[Record]:

@@ -17,6 +17,8 @@ from ._json import Document
 
 #: Each part is a request of its own. That bounds the memory, and a broken connection loses only one part.
 PART_BYTES = 16 * 1024 * 1024
+FILE_NAME_HEADER = "pico-file-name"
+FILE_NAME_BYTES_MAX = 1024
 #: The URL gets the client's token, so it must not lead anywhere else.
 PAYLOAD_URL = re.compile(r"/_sys/payloads/[^%.\\?]*(\?.*)?")
 

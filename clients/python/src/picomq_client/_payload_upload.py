@@ -19,13 +19,12 @@ from ._http.messages import JSON_HEADERS, Request, Response
 from ._http.transport import Transport
 from ._json import Document, encode_json
 from ._new_records import Binary, Headers, encode_json_record, header_list
+from ._payload import FILE_NAME_BYTES_MAX, FILE_NAME_HEADER
 
 #: The bytes themselves, the path of a file, or a file that is open for reading bytes.
 PayloadSource = bytes | bytearray | memoryview | os.PathLike[str] | IO[bytes]
 
 PAYLOADS_PATH = "/_sys/payloads"
-FILE_NAME_HEADER = "pico-file-name"
-FILE_NAME_BYTES_MAX = 1024
 #: The client's timeout applies to each chunk, and not to the whole upload.
 CHUNK_BYTES = 256 * 1024
 #: The codes with which stores reject bytes that differ from the signed checksum.

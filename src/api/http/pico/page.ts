@@ -104,6 +104,7 @@ export function pageResponse(
 ): MaybePromise<Response> {
   const format = checkFormat(read.format);
   addContentHeaders(head, page, format);
+  if (format === "binary") addPayloadCount(head, payloadCountOf(page));
   const respond = (body: Body) => picoResponse(exchange, 200, body, head);
   const encode = (): MaybePromise<Body> => {
     if (format === "raw") return rawBodies.get(page);
@@ -111,6 +112,23 @@ export function pageResponse(
     return (read.withEventTimes ? timedBinaryBodies : binaryBodies).get(work, page);
   };
   return respondWhenEncoded(exchange, page.sizeBytes, encode, respond);
+}
+
+/** A binary page does not mark its claim checks. If this many of its bodies look like one, a client knows that all of those are real. */
+export function addPayloadCount(head: ResponseHeaders, count: number): void {
+  if (count > 0) head["Pico-Payload-Count"] = String(count);
+}
+
+function payloadCountOf(page: ReadPage): number {
+  let count = 0;
+  for (const { batch, from, to } of page.slices) {
+    if (!batch.mayHaveReferences) continue;
+    const cursor = batch.cursorAt(from);
+    do {
+      if (cursor.isReference) count += 1;
+    } while (cursor.offset + 1 < to && cursor.next());
+  }
+  return count;
 }
 
 export function addContentHeaders(head: ResponseHeaders, page: ReadPage, format: PicoFormat): void {

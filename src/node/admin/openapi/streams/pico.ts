@@ -331,6 +331,7 @@ function readSpec(): StreamOperation["spec"] {
   const pageHeaders = {
     "Pico-Next-Seq": header("`seq` of the next page; absent for a whole topic", Offset),
     "Pico-Skipped": header("How many of the page's sequence numbers have no record. Absent if all have one", Offset),
+    "Pico-Payload-Count": header("How many records of a single binary page refer to payloads. Absent if none does", Offset),
     "Pico-Up-To-Date": header("The page reaches the tail", FlagValue),
     "Pico-Closed": CLOSED,
     "Pico-Stream-Tag": header("On an event stream: differs from that of an earlier stream with the same name"),
