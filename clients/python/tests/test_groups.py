@@ -1,6 +1,7 @@
 """What is particular to groups in Python. `test/e2e/group-rules` has the rules that both clients follow."""
 
 import asyncio
+import itertools
 import signal
 import threading
 from datetime import datetime, timedelta, timezone
@@ -8,6 +9,8 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 from picomq_client import Client, PicoError
+from picomq_client._group import member
+from support.proxy import PASS, first, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 
@@ -33,12 +36,121 @@ def assert_left_at(group, stream, position):
     assert group.describe().members == ()
 
 
-def test_a_new_loop_in_the_same_block_gets_the_record_that_has_failed(group, stream):
-    with group.consume(stream.name, follow=False) as consumer:
-        with pytest.raises(ZeroDivisionError):
-            sum(1 / (1 - record.seq) for record in consumer)
-        assert [(consumer.unit, consumer.stream, record.text) for record in consumer] == [(stream.name, stream.name, text) for text in "bc"]
-    assert_left_at(group, stream, 3)
+def test_a_new_loop_goes_on_after_the_last_record(group, stream):
+    stream.append_many(list("defg"))
+    with group.consume(stream.name, follow=False, records_max=4) as consumer:
+        assert [next(iter(consumer)).text for _ in range(2)] == ["a", "b"]
+        assert (consumer.unit, consumer.stream) == (stream.name, stream.name)
+        assert [record.text for record in next(iter(consumer.batches()))] == ["c", "d"]
+        assert [[record.text for record in itertools.islice(consumer, 2)] for _ in range(3)] == [["e", "f"], ["g"], []]
+    assert_left_at(group, stream, 7)
+
+
+def test_a_new_async_loop_goes_on_after_the_last_record(group, stream):
+    async def main():
+        async with group.consume(stream.name) as consumer:
+            return [(await anext(aiter(consumer))).text for _ in range(3)]
+
+    assert asyncio.run(main()) == ["a", "b", "c"]
+    assert_left_at(group, stream, 2)
+
+
+def test_two_open_loops_share_the_records(group, stream):
+    stream.append("d")
+    with group.consume(stream.name, follow=False, records_max=3) as consumer:
+        assert [(left.text, right.text) for left, right in zip(consumer, consumer, strict=True)] == [("a", "b"), ("c", "d")]
+
+
+def test_gathered_records_are_committed_in_all_units_or_delivered_again(pico, group, stream):
+    other = pico.stream(f"{stream.name}-other")
+    other.append_many(["d", "e", "f"], create=True)
+    names = [stream.name, other.name]
+    with group.consume(names, auto_commit=False, records_max=1) as consumer:
+        handled = [record.text for record in itertools.islice(consumer, 4)]
+        consumer.commit()
+        assert sum(group.offsets().values()) == 4
+        assert len(list(itertools.islice(consumer, 2))) == 2
+    with group.consume(names, auto_commit=False, follow=False) as consumer:
+        handled += [record.text for record in consumer]
+        consumer.commit()
+    assert sorted(handled) == list("abcdef")
+    assert group.offsets() == dict.fromkeys(names, 3)
+
+
+@pytest.mark.parametrize("follow", [False, True])
+def test_an_empty_batch_lets_a_gathering_loop_commit_the_end_of_a_segment(pico, group, name, follow):
+    topic = pico.topic(name)
+    topic.create(segments=(1, 4))
+    topic.append("parent", key="k")
+    topic.split(0)
+    topic.append("child", key="k")
+    batches = []
+    with group.consume(name, auto_commit=False, follow=follow) as consumer:
+        for batch in consumer.batches():
+            batches.append([record.text for record in batch])
+            if not batch:
+                consumer.commit()
+            elif follow and batch[0].text == "child":
+                consumer.stop()
+    assert batches == [["parent"], [], ["child"], []]
+    assert sum(group.offsets().values()) == 2
+
+
+def test_a_unit_moves_after_a_break_and_a_later_commit_says_so(node, pico, group, name):
+    topic = pico.topic(name)
+    topic.create(partitions=2)
+    node.request("POST", f"/{name}?partition=1", body="a")
+    with group.consume(name) as consumer:
+        for _ in consumer:
+            break
+        # The server moves the higher partition.
+        with group.consume(name) as joiner:
+            wait_until(lambda: all(each.assignment for each in group.describe().members))
+            assert next(iter(joiner)).text == "a"
+            with pytest.raises(PicoError, match="no longer holds it"):
+                consumer.commit()
+
+
+def test_a_stop_ends_a_commit_in_an_outage(start_proxy, group, stream, monkeypatch):
+    monkeypatch.setattr(member, "LAST_COMMIT_SECONDS", 0.2)
+
+    def fail_commits(request):
+        if request.method != "PUT":
+            return PASS
+        consumer.stop()
+        return respond(503)
+
+    consumer = Client(start_proxy(fail_commits).url).group(group.name).consume(stream.name)
+
+    def consume():
+        with consumer:
+            next(iter(consumer))
+            consumer.commit()
+
+    with pytest.raises(PicoError, match="503"):
+        consume()
+    assert group.describe().members == ()
+
+
+def test_a_commit_after_a_stop_outlasts_a_short_outage(start_proxy, group, stream):
+    proxy = start_proxy(first(1, respond(503), lambda request: request.method == "PUT"))
+    with Client(proxy.url).group(group.name).consume(stream.name) as consumer:
+        for _ in consumer:
+            consumer.stop()
+            consumer.commit()
+    assert_left_at(group, stream, 1)
+
+
+def test_a_stop_ends_the_search_for_the_start_in_an_outage(start_proxy, group, stream):
+    def fail(request):
+        consumer.stop()
+        return respond(503)
+
+    proxy = start_proxy(fail)
+    consumer = Client(proxy.url, retry_for=0).group(group.name).consume(stream.name, start="now")
+    with consumer:
+        assert list(consumer) == []
+    assert not any(request.path.endswith("/members") for request in proxy.requests)
 
 
 @pytest.mark.parametrize("is_waiting", [False, True])

@@ -28,6 +28,7 @@ class Member:
             start["names"],
             start="now" if start.get("startsAtTail") else "oldest",
             follow=not start.get("untilUpToDate"),
+            auto_commit=not start.get("commitsByItself"),
             records_max=start.get("recordsMax"),
             session_timeout=start.get("sessionTimeoutMs", 30_000) / 1000,
         )
@@ -45,6 +46,8 @@ class Member:
     def handle_item(self, item):
         """Returns False if the loop should break."""
         records = item if isinstance(item, list) else [item]
+        if not records:
+            return True
         self.send("delivery", unit=self.consumer.unit, values=[record.json() for record in records])
         while True:
             command = self.steps.get()

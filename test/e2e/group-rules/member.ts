@@ -43,6 +43,7 @@ async function runMember(id: number, start: Start, signal: AbortSignal): Promise
   const batches = new PicoClient({ url, retry: { onPause: () => {} } }).group(group).consume(names, {
     from: start.startsAtTail ? "tail" : "start",
     live: start.untilUpToDate ? "off" : "long-poll",
+    autoCommit: !start.commitsByItself,
     ...(recordsMax !== undefined && { recordsMax }),
     ...(sessionTimeoutMs !== undefined && { sessionTimeoutMs }),
     onError: () => {

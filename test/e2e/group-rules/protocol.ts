@@ -5,6 +5,8 @@ export interface MemberOptions {
   readonly inBatches?: boolean;
   /** The loop ends once it is up to date. */
   readonly untilUpToDate?: boolean;
+  /** Only the step `commit` commits. */
+  readonly commitsByItself?: boolean;
   readonly startsAtTail?: boolean;
   readonly recordsMax?: number;
   readonly sessionTimeoutMs?: number;

@@ -77,6 +77,24 @@ const FAULT_RULES = Object.entries(PASSING_FAULTS).map(
   }),
 );
 
+const OWN_COMMIT_RULES = [false, true].map(
+  (inBatches): Rule => ({
+    name: `without automatic commits, only a commit in the loop counts, and it covers the earlier ${inBatches ? "batches" : "records"}`,
+    async play(stage) {
+      await stage.append(12);
+      const member = stage.join({ inBatches, commitsByItself: true, recordsMax: 2 });
+      const values: number[] = [];
+      for (let count = 0; count < 3; count++) values.push(...(await member.next()).values);
+      equal([await member.commit(), await stage.committedCount()], ["ok", values.length], "after the commit");
+      for (let count = 0; count < 3; count++) await member.next();
+      await member.exit("throw");
+      await checkLeftAt(stage, values.length);
+      equal(await stage.drain({ inBatches, commitsByItself: true }), range(0, 12).slice(values.length), "the rest");
+      await checkLeftAt(stage, values.length);
+    },
+  }),
+);
+
 /** A check gives up the unit, so the rule must also hold without one. */
 const CUT_OFF_RULES = [false, true].map(
   (checks): Rule => ({
@@ -123,6 +141,7 @@ export const RULES: readonly Rule[] = [
     },
   },
   ...EXIT_RULES,
+  ...OWN_COMMIT_RULES,
   ...FAULT_RULES,
   ...CUT_OFF_RULES,
   {
@@ -334,6 +353,50 @@ export const RULES: readonly Rule[] = [
       let waitedCount = 0;
       while ((await member.next()).values[0] !== -1) waitedCount += 1;
       isTrue(waitedCount < 900, "the idle unit is read before the backlog ends");
+      await member.exit("break");
+    },
+  },
+  {
+    name: "without automatic commits, a unit that moves takes its uncommitted records along",
+    async play(stage) {
+      await stage.topic.create({ partitions: 2 });
+      await stage.append(20);
+      const firstValues: number[] = [];
+      const first = stage.join({ commitsByItself: true });
+      const firstEnding = first.run(firstValues);
+      await stage.until(() => firstValues.length === 20);
+      const second = stage.join({ isOtherClient: true });
+      const { unit, values } = await second.next();
+      const [oldest] = await Array.fromAsync(stage.topic.partition(Number(unit.at(-1))).records({ live: "off" }));
+      equal(values, [Number(oldest?.text())], "the first value of the next holder");
+      first.stop();
+      await Promise.all([firstEnding, second.exit("break")]);
+      await checkLeftAt(stage, 0);
+    },
+  },
+  {
+    name: "a read that hangs does not hold up the other units",
+    async play(stage) {
+      await stage.topic.create({ partitions: 2 });
+      await stage.topic.partition(0).append("0");
+      const release = Promise.withResolvers<void>();
+      let heldCount = 0;
+      const url = await stage.proxy(async (request) => {
+        if (REQUESTS.read(request) && /[?&](segment|partition)=0/.test(request.target)) {
+          heldCount += 1;
+          await release.promise;
+        }
+        return PASS;
+      });
+      const member = stage.join({ url });
+      await stage.until(() => heldCount > 0);
+      // A member that took turns with the hanging read would get one of these for each timeout, and the rule would not end in time.
+      for (const value of range(1, 30)) {
+        await stage.topic.partition(1).append(String(value));
+        equal((await member.next()).values, [value], "the value of the other unit");
+      }
+      release.resolve();
+      equal((await member.next()).values, [0], "the value of the slow unit");
       await member.exit("break");
     },
   },

@@ -1,15 +1,17 @@
 """Hands a member's records to the program's loop, and notes which of them it has handled.
 
-A record counts as handled only when the generator that has yielded it is resumed. A loop that breaks, raises or is cancelled never
-resumes it.
+All loops over one consumer share its place, so each goes on after the last record that any has got. A record counts as handled only
+when the next one is asked for, which a block that ends with a `break`, an exception or a cancel never does.
 """
 
 from __future__ import annotations
 
+import contextlib
+import math
+import operator
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from types import TracebackType
-from typing import Generic, TypeVar
 
 from .._concurrency.loops import awaitable, in_thread
 from .._errors import PicoError
@@ -17,10 +19,11 @@ from .._log import log
 from .._records import Record
 from .fetcher import Fetcher, Page
 from .member import Member, lost_unit_error
-
-T = TypeVar("T")
+from .unit import HeldUnit, format_unit
 
 NOT_JOINED = "the consumer is not in its group; use it inside 'with group.consume(...) as consumer:', or 'async with'"
+#: A loop that has gathered records gets an empty batch after this long without a page, so that it can handle and commit them.
+QUIET_SECONDS = 1.0
 
 
 class Consumer:
@@ -28,31 +31,69 @@ class Consumer:
 
     A record counts as handled when the loop asks for the next one, and is then committed in the background. However the block ends, the
     member commits what was handled and leaves the group. So after a `break` or an exception, the current record is delivered again.
+    With `auto_commit=False`, only `commit` makes records count as handled.
 
     Attributes:
         skipped: How many records were trimmed before the group read them, as far as this member has noticed. Each loss is also logged.
     """
 
-    def __init__(self, member: Member, fetcher: Fetcher, set_start: Callable[[], None]) -> None:
+    def __init__(self, member: Member, fetcher: Fetcher, set_start: Callable[[], None], *, auto_commit: bool) -> None:
         self.skipped = 0
         self._member = member
         self._fetcher = fetcher
         self._set_start = set_start
         self._was_entered = False
         self._is_joined = False
-        #: The page that the loop is working on, and the last of its records that the loop has got.
+        self._auto_commit = auto_commit
+        #: The page that the loop is working on, and those of its records that the loop has not got.
         self._page: Page | None = None
-        self._record: Record | None = None
+        self._unread: Iterator[Record] = iter(())
+        self._open_loop_count = 0
+        #: Without `auto_commit`, the units of the earlier pages that wait for `commit`.
+        self._uncommitted: set[HeldUnit] = set()
+        self._has_warned_of_end = False
+
+    # A shared generator would cost a call for each record, so each of these two loops has the steps of a record in full.
 
     def __iter__(self) -> Iterator[Record]:
-        return iter(_Loop(self, self._records_of))
+        member = self._member
+        auto_commit = self._auto_commit
+        now = time.monotonic
+        with self._open_loop():
+            while self._has_unread() or self._turn_page(self._fetch_for_records()):
+                unit = self._current_page().unit
+                for record in self._unread:
+                    if unit.is_revoked or member.is_stopping or now() >= member.lease_end:
+                        self._end_page()
+                        break
+                    if auto_commit:
+                        unit.handled = unit.position
+                    unit.position = record.seq + 1
+                    yield record
 
-    def __aiter__(self) -> AsyncIterator[Record]:
-        return aiter(_Loop(self, self._records_of))
+    async def __aiter__(self) -> AsyncIterator[Record]:
+        member = self._member
+        auto_commit = self._auto_commit
+        now = time.monotonic
+        with self._open_loop():
+            while self._has_unread() or self._turn_page(await in_thread(self._fetch_for_records)):
+                unit = self._current_page().unit
+                for record in self._unread:
+                    if unit.is_revoked or member.is_stopping or now() >= member.lease_end:
+                        self._end_page()
+                        break
+                    if auto_commit:
+                        unit.handled = unit.position
+                    unit.position = record.seq + 1
+                    yield record
 
-    def batches(self) -> _Loop[list[Record]]:
-        """Yields lists of consecutive records of one unit, for `for` or `async for`. Each counts as handled as a whole."""
-        return _Loop(self, self._batch_of)
+    def batches(self) -> _Batches:
+        """Yields lists of consecutive records of one unit, for `for` or `async for`. Each counts as handled as a whole.
+
+        With `auto_commit=False`, it also yields an empty list while records wait for `commit`: after each second without a batch, and
+        before the loop ends.
+        """
+        return _Batches(self)
 
     @property
     def unit(self) -> str:
@@ -75,24 +116,39 @@ class Consumer:
         return unit.is_lost
 
     def commit(self, up_to: Record | None = None) -> None:
-        """Counts the current record or batch as handled now, and returns once that is durable. It waits through any outage.
+        """Counts all that the loop has got as handled, including the current record or batch, and returns once that is durable.
+
+        It waits through any outage, but for only 15 s after `stop`.
 
         Args:
-            up_to: Commits the batch only up to and including this record.
+            up_to: Commits only the unit of the current batch, up to and including this record.
 
         Raises:
-            PicoError: With the code `conflict` if the member no longer holds the unit. The loop can go on after that.
+            PicoError: With the code `conflict` if the member no longer holds one of the units. The others are committed, and the loop
+                can go on.
         """
-        page = self._current_page()
-        record = self._record if up_to is None else up_to
-        if record is None or (up_to is not None and not any(each is up_to for each in page.records)):
-            raise ValueError(f"up_to is {up_to!r}; pass one of the records of the current batch of {page.unit.name}")
-        if page.unit.is_lost:
-            raise lost_unit_error(page.unit)
-        # The last record stands for the gap after it too.
-        position = page.next if record is page.records[-1] else record.seq + 1
-        page.unit.handled = max(page.unit.handled, position)
-        self._member.commit(page.unit)
+        self._check_joined()
+        positions: dict[HeldUnit, int] = {}
+        if up_to is None:
+            positions = {unit: unit.position for unit in self._uncommitted}
+            self._uncommitted.clear()
+        if self._page is not None or self._auto_commit or up_to is not None:
+            page = self._current_page()
+            if up_to is not None and not any(each is up_to for each in page.records):
+                raise ValueError(f"up_to is {up_to!r}; pass one of the records of the current batch of {page.unit.name}")
+            positions[page.unit] = page.past_last_gap(page.unit.position if up_to is None else up_to.seq + 1)
+        lost = [unit for unit in positions if unit.is_lost]
+        for unit in lost:
+            del positions[unit]
+            # No later commit reports these records again.
+            unit.position = unit.handled
+        for unit, position in positions.items():
+            unit.position = max(unit.position, position)
+            unit.handled = max(unit.handled, position)
+        if positions:
+            self._member.commit(positions)
+        if lost:
+            raise lost_unit_error(lost[0])
 
     commit_async = awaitable(commit)
 
@@ -140,10 +196,11 @@ class Consumer:
 
     def _begin_leaving(self) -> None:
         self._is_joined = False
-        self._page = None
+        self._drop_page()
         self._member.begin_leaving()
 
     def _wait_until_left(self, block_error: BaseException | None) -> None:
+        self._fetcher.close()
         try:
             self._member.wait_until_left()
         except PicoError as error:
@@ -157,71 +214,132 @@ class Consumer:
             raise RuntimeError("the consumer has no current record; use this inside the loop over its records or batches")
         return self._page
 
-    def _end_page(self) -> None:
+    def _check_joined(self) -> None:
         if not self._is_joined:
             raise RuntimeError(NOT_JOINED)
-        self._page = None
+
+    @contextlib.contextmanager
+    def _open_loop(self) -> Iterator[None]:
+        """The current unit cannot move while a loop is open. After a `break` it can, because no other loop may follow."""
+        if self._page is not None:
+            self._member.begin_work(self._page.unit)
+        self._open_loop_count += 1
+        try:
+            yield
+        finally:
+            self._open_loop_count -= 1
+            if self._open_loop_count == 0:
+                self._member.end_work()
+
+    def _has_unread(self) -> bool:
+        """Ends the page if the loop has got all of it."""
+        self._check_joined()
+        if operator.length_hint(self._unread) > 0:
+            return True
+        self._end_page()
+        return False
+
+    def _end_page(self) -> None:
+        page = self._page
+        if page is None:
+            return
+        unit = page.unit
+        if not unit.is_lost:
+            # A gap after committed records needs no commit by the program.
+            is_handled = self._auto_commit or unit.handled == unit.position
+            unit.position = page.past_last_gap(unit.position)
+            if is_handled:
+                unit.handled = unit.position
+        if not self._auto_commit and unit.handled < unit.position:
+            self._uncommitted.add(unit)
+        else:
+            self._uncommitted.discard(unit)
+        self._drop_page()
         self._member.end_work()
 
-    def _begin_page(self, page: Page) -> bool:
-        """Returns False if the page's unit has been revoked since the read."""
-        unit = page.unit
-        if not self._member.begin_work(unit):
+    def _drop_page(self) -> None:
+        if self._page is not None:
+            # This also ends the page for any other loop that is open.
+            self._page.records.clear()
+        self._page = None
+
+    def _turn_page(self, page: Page | None) -> bool:
+        """Returns False if there is none."""
+        if page is None:
             return False
+        unit = page.unit
+        self._member.begin_work(unit)
         self._page = page
+        self._unread = iter(page.records)
         if skipped := unit.skipped + page.skipped:
             unit.skipped = 0
             self.skipped += skipped
             log.warning("%d records of %s were trimmed before the group read them; keep them for longer", skipped, unit.stream)
         return True
 
-    def _records_of(self, page: Page) -> Iterator[Record]:
-        unit = page.unit
-        member = self._member
-        now = time.monotonic
-        for record in page.records:
-            if unit.is_revoked or member.is_stopping or now() >= member.lease_end:
-                return
-            self._record = record
-            yield record
-            if unit.is_lost:
-                return
-            unit.handled = record.seq + 1
-        self._finish(page)
+    def _fetch(self) -> Page | None:
+        """Returns None at the end, and also after a quiet time if records wait for `commit`."""
+        return self._fetcher.next_page(time.monotonic() + QUIET_SECONDS if self._uncommitted else math.inf)
 
-    def _batch_of(self, page: Page) -> Iterator[list[Record]]:
-        if page.records:
-            if self._member.is_stopping or time.monotonic() >= self._member.lease_end:
-                return
-            self._record = page.records[-1]
-            yield list(page.records)
-        self._finish(page)
+    def _fetch_for_records(self) -> Page | None:
+        """Returns None only at the end."""
+        while (page := self._fetch()) is None:
+            if not self._member.is_stopping:
+                self._warn_of_uncommitted_end()
+            if self._fetcher.has_ended:
+                break
+        return page
 
-    def _finish(self, page: Page) -> None:
-        if not page.unit.is_lost and page.next > page.unit.handled:
-            page.unit.handled = page.next
+    def _warn_of_uncommitted_end(self) -> None:
+        for unit in self._uncommitted:
+            may_have_children = unit.name == format_unit(unit.stream, "elastic", unit.segment)
+            if may_have_children and unit.position == unit.end and not self._has_warned_of_end:
+                self._has_warned_of_end = True
+                remedy = "loop over consumer.batches(), and commit when a batch is empty"
+                log.warning("the end of %s is not committed, so no segment after it is read; %s", unit.name, remedy)
+
+    def _take_batch(self) -> list[Record]:
+        """Returns the rest of the page, or nothing if the loop must not get it."""
+        unit = self._current_page().unit
+        if unit.is_revoked or self._member.is_stopping or time.monotonic() >= self._member.lease_end:
+            self._end_page()
+            return []
+        if self._auto_commit:
+            unit.handled = unit.position
+        if records := list(self._unread):
+            unit.position = records[-1].seq + 1
+        return records
 
 
-class _Loop(Generic[T]):
-    """The records or the batches of a consumer. A new loop goes on with the first record that has not been handled."""
+class _Batches:
+    """The batches of a consumer, for `for` or `async for`."""
 
-    def __init__(self, consumer: Consumer, items_of: Callable[[Page], Iterator[T]]) -> None:
+    def __init__(self, consumer: Consumer) -> None:
         self._consumer = consumer
-        self._items_of = items_of
+        #: The last batch was empty. If the loop has not committed after that, it is not asked again at the end.
+        self._has_reminded = False
 
-    def __iter__(self) -> Iterator[T]:
+    def __iter__(self) -> Iterator[list[Record]]:
         consumer = self._consumer
-        consumer._end_page()
-        while (page := consumer._fetcher.next_page()) is not None:
-            if consumer._begin_page(page):
-                yield from self._items_of(page)
-            consumer._end_page()
+        with consumer._open_loop():
+            while (batches := self._due(consumer._has_unread() or consumer._turn_page(consumer._fetch()))) is not None:
+                yield from batches
 
-    async def __aiter__(self) -> AsyncIterator[T]:
+    async def __aiter__(self) -> AsyncIterator[list[Record]]:
         consumer = self._consumer
-        consumer._end_page()
-        while (page := await in_thread(consumer._fetcher.next_page)) is not None:
-            if consumer._begin_page(page):
-                for item in self._items_of(page):
-                    yield item
-            consumer._end_page()
+        with consumer._open_loop():
+            while (batches := self._due(consumer._has_unread() or consumer._turn_page(await in_thread(consumer._fetch)))) is not None:
+                for batch in batches:
+                    yield batch
+
+    def _due(self, has_page: bool) -> list[list[Record]] | None:
+        """Returns the batch to yield, if there is one, or None at the end."""
+        consumer = self._consumer
+        if has_page:
+            records = consumer._take_batch()
+            self._has_reminded = self._has_reminded and not records
+            return [records] if records else []
+        if consumer._fetcher.has_ended and (self._has_reminded or not consumer._uncommitted):
+            return None
+        self._has_reminded = True
+        return [[]]

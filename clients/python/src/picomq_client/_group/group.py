@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import itertools
-import math
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -12,7 +11,6 @@ from .._concurrency.loops import awaitable
 from .._durations import Seconds, checked_seconds
 from .._errors import PicoError
 from .._http.messages import JSON_HEADERS, Request
-from .._http.retries import retrying_for
 from .._http.transport import Transport
 from .._json import encode_json
 from .._paths import group_path, query, stream_name
@@ -45,6 +43,7 @@ class Group:
         *,
         start: Start = "oldest",
         follow: bool = True,
+        auto_commit: bool = True,
         records_max: int | None = None,
         session_timeout: Seconds = 30,
         client_id: str = "pico",
@@ -62,6 +61,8 @@ class Group:
             names: One or more streams or topics, which need not exist yet.
             start: Where to start in a name that is new to the group: `"oldest"`, `"now"` or a `datetime`.
             follow: Waits for new records. Otherwise the loop ends once the member's units are up to date.
+            auto_commit: Commits each record or batch after the loop has asked for the next. Pass False if you gather records before you
+                handle them, or hand them to other threads. Then only `Consumer.commit` commits.
             records_max: The most records in one read, and so in one batch. A read has at most 1 MiB.
             session_timeout: If the process dies or is cut off, its units move after this long, which is 1 s to 5 minutes. A slow
                 handler keeps its units.
@@ -84,7 +85,7 @@ class Group:
         )
         member = Member(self._transport, self.name, settings)
         fetcher = Fetcher(self._transport, member, follows=follow, records_max=records_max)
-        return Consumer(member, fetcher, functools.partial(self._set_start, subscription, start))
+        return Consumer(member, fetcher, functools.partial(self._set_start, subscription, start, member), auto_commit=auto_commit)
 
     def describe(self) -> GroupStatus:
         """Returns the members, and the position and lag in each unit. Raises `PicoError` with `not_found` if there is no such group."""
@@ -145,10 +146,17 @@ class Group:
     delete_offsets_async = awaitable(delete_offsets)
     delete_async = awaitable(delete)
 
-    def _set_start(self, names: Sequence[str], start: Start) -> None:
-        if start != "oldest":
+    def _set_start(self, names: Sequence[str], start: Start, member: Member) -> None:
+        """Gives up in an outage if the member is stopping, which then does not join."""
+        if start == "oldest":
+            return
+        try:
             for name in names:
-                self._transport.repeat(functools.partial(self._commit_start, name, start), retrying_for(math.inf))
+                commit = functools.partial(self._commit_start, name, start)
+                self._transport.repeat(commit, lambda error, *_: error.is_temporary and not member.is_stopping)
+        except PicoError as error:
+            if not error.is_temporary:
+                raise
 
     def _commit_start(self, name: str, start: Start) -> None:
         """Commits the start for all units of a name that is new to the group, so that it does not apply to later segments or members."""

@@ -17,7 +17,7 @@ import math
 import queue
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from .._concurrency.scope import Aborted, Scope, current_scope, entered
 from .._concurrency.threads import start_in_thread
@@ -66,7 +66,8 @@ class Member:
 
         self._claim: Claim | None = None
         self._revision = 0
-        #: Infinite until `begin_leaving` is called.
+        self._is_leaving = False
+        #: When the loop gives up its retries. It is infinite unless the program waits for a commit while it stops.
         self._last_commit_deadline = math.inf
         #: Makes the next round begin now. Unlike a lock, it is safe to use in a signal's handler.
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
@@ -84,7 +85,9 @@ class Member:
 
     def begin_leaving(self) -> None:
         """The loop commits what has been handled, leaves the group, and ends."""
-        self._last_commit_deadline = time.monotonic() + LAST_COMMIT_SECONDS
+        with self._changed:
+            self._last_commit_deadline = time.monotonic() + LAST_COMMIT_SECONDS
+            self._is_leaving = True
         self.stop()
 
     def wait_until_left(self) -> None:
@@ -115,11 +118,10 @@ class Member:
             with self._changed:
                 self._interruptible.discard(scope)
 
-    def begin_work(self, unit: HeldUnit) -> bool:
-        """Keeps the unit until `end_work`. Returns False if the program must not get its records."""
+    def begin_work(self, unit: HeldUnit) -> None:
+        """Keeps the unit until `end_work`, unless it has been released already."""
         with self._changed:
-            self._current = None if unit.is_revoked else unit
-            return self._current is not None
+            self._current = unit
 
     def end_work(self) -> None:
         with self._changed:
@@ -134,13 +136,26 @@ class Member:
             unit.is_lost = True
             unit.is_revoked = True
 
-    def commit(self, unit: HeldUnit) -> None:
-        """Waits until what has been handled of the unit is durable."""
-        position = unit.handled
+    def commit(self, units: Iterable[HeldUnit]) -> None:
+        """Waits until what has been handled of the units is durable. Once the member is stopping, an outage makes it fail."""
+        positions = {unit: unit.handled for unit in units}
+
+        def is_settled() -> bool:
+            return all(unit.committed >= position or self._units.get(unit.id) is not unit for unit, position in positions.items())
+
         self._wakeups.put(None)
-        self._wait_until(lambda: unit.committed >= position or self._units.get(unit.id) is not unit)
-        if unit.committed < position:
-            raise lost_unit_error(unit)
+        self._wait_until(lambda: is_settled() or self.is_stopping)
+        with self._changed:
+            self._last_commit_deadline = min(self._last_commit_deadline, time.monotonic() + LAST_COMMIT_SECONDS)
+        try:
+            self._wait_until(is_settled)
+        finally:
+            with self._changed:
+                if not self._is_leaving:
+                    self._last_commit_deadline = math.inf
+        for unit, position in positions.items():
+            if unit.committed < position:
+                raise lost_unit_error(unit)
 
     def synchronize(self) -> None:
         """Waits until all that has been handled is committed, and the member has the units that this has unlocked."""
@@ -172,10 +187,6 @@ class Member:
             for scope in self._interruptible:
                 scope.cancel()
             self._changed.notify_all()
-
-    @property
-    def _is_leaving(self) -> bool:
-        return self._last_commit_deadline < math.inf
 
     def _run(self) -> None:
         try:
@@ -212,7 +223,7 @@ class Member:
             self._interrupt()
 
     def _round(self) -> None:
-        if self._is_leaving:
+        if self._is_leaving or (self.is_stopping and self._claim is None):
             return
         with self._changed:
             self._rounds_begun += 1

@@ -38,8 +38,10 @@ class HeldUnit:
         #: The records that were trimmed before the group read them, and have not been reported yet.
         self.skipped: int = assigned["skipped"]
 
-        #: The position after the last record that the program has handled. Every read starts here, and no commit goes beyond it.
-        self.handled: int = assigned["position"] or 0
+        #: The position after the last record that the program has got. Every read starts here.
+        self.position: int = assigned["position"] or 0
+        #: The position after the last record that the program has handled. No commit goes beyond it.
+        self.handled = self.position
         must_commit = self.skipped > 0 or (needs_offset and assigned["position"] is None)
         self.committed = -1 if must_commit else self.handled
 
