@@ -34,7 +34,7 @@ def test_every_attribute_is_the_same_as_from_json(node, pico, name, create_heade
     assert len(documents) == len(RECORDS)
 
     def attributes(records):
-        return {(record.segment, record.seq): vars(record) for record in records}
+        return {(record.segment, record.seq): {**vars(record), "headers": record.headers} for record in records}
 
     assert attributes(pico.stream(name).read()) == attributes(Record(None, document) for document in documents)
 

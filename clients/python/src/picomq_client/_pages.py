@@ -130,7 +130,6 @@ def _decode_records(page: bytes) -> list[Record]:
 
         header_count, length = unpack_header_count(page, at)
         if header_count == 0:
-            record.headers = {}
             at += header_count_size
         else:
             record.headers, at = _decode_headers(page, at + LENGTH.size, header_count)

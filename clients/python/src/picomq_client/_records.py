@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import functools
 import json
 import re
 from typing import Any
@@ -42,11 +43,16 @@ class Record(HasBody[Body_co]):
         self.event_time: float | None = stored_event_time(document.get("event_time"))
         self.body: bytes | None = read_body(document)
         self.key: str | bytes | None = text_or_bytes(document, "key")
-        self.headers: dict[str, str | bytes | None] = read_headers(document)
+        self.headers = read_headers(document)
         self.payload: Payload | None = Payload(transport, document["payload"]) if "payload" in document else None
 
     def __repr__(self) -> str:
         return f"<Record {self.seq}: {self.text[:60]!r}>"
+
+    @functools.cached_property
+    def headers(self) -> dict[str, str | bytes | None]:
+        """`decode_page` leaves out empty headers, because a dict for each record would double the work of the garbage collector."""
+        return {}
 
     @property
     def text(self) -> str:
