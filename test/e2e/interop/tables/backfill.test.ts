@@ -54,8 +54,8 @@ test.each([...READERS])("%s finds the values of today's columns after a backfill
   expect(await readTable(reader, { table: location }, filters)).toEqual(results);
   if (reader !== "pyiceberg") return;
   const snapshots: [string, number, number][] = JSON.parse(await run([await installPyIceberg(), "-c", SNAPSHOTS_SCRIPT, location]));
-  // The changed column leaves the schema, the files are replaced, and the columns join it.
-  expect(snapshots.filter(([operation]) => operation !== "append")).toEqual(Array(3).fill(["overwrite", count, count]));
+  // The files are replaced, and then the schema gets the new columns and types.
+  expect(snapshots.filter(([operation]) => operation !== "append")).toEqual(Array(2).fill(["overwrite", count, count]));
 });
 
 test("after a new column and after a widening, PyIceberg sums every value, and its incremental scan fails instead of reading nulls", async () => {
