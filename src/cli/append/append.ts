@@ -32,7 +32,8 @@ export const APPEND_COMMAND: CommandDetails = {
       "line. Memory use is bounded for any input size.",
     "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines are skipped, " +
       "and anything else stops the command with its line number.",
-    "With --key-field or --event-time-field, the input is read as JSON on a stream of any type, and a value without that field stops the command.",
+    "With --key-field or --event-time-field, the input is read as JSON on a stream of any type, and a value without that field stops the command. " +
+      "To let a field be absent or null, end its name with a question mark.",
     'Acknowledgements go to stderr, for example "start=0 next=1": the position of the first record, and the position after the last. ' +
       "There is one per record, or with --batch N one per request of up to N records. If stderr is a terminal and stdin is not, a " +
       "progress line and one final acknowledgement are shown instead.",

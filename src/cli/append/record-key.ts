@@ -11,8 +11,8 @@ export interface LineRange {
   readonly lastLine: number;
 }
 
-/** Throws `InvalidInput` unless the field has a string, a number or a boolean. `text` must be valid JSON. */
-export function keyOfValue(text: string, field: string, lines: LineRange): string {
+/** Throws `InvalidInput` unless the field has a string, a number or a boolean, or is optional. `text` must be valid JSON. */
+export function keyOfValue(text: string, field: string, lines: LineRange): string | null {
   return keyOfField(text, field, (problem) => invalidValue(lines, problem));
 }
 

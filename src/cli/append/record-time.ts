@@ -27,7 +27,8 @@ export function readTimeFlags(values: FlagValues, protocol: Protocol): TimeSourc
   return { fixed: given === null ? null : new Date(toEventTimeMs(given.text, (problem) => invalidFlagValue(given, problem))) };
 }
 
-/** Throws `InvalidInput` unless the field has a time. `text` must be valid JSON. */
-export function timeOfValue(text: string, field: string, lines: LineRange): Date {
-  return new Date(eventTimeOfField(text, field, (problem) => invalidValue(lines, problem)));
+/** Throws `InvalidInput` unless the field has a time, or is optional. `text` must be valid JSON. */
+export function timeOfValue(text: string, field: string, lines: LineRange): Date | null {
+  const ms = eventTimeOfField(text, field, (problem) => invalidValue(lines, problem));
+  return ms === undefined ? null : new Date(ms);
 }

@@ -59,7 +59,7 @@ function withColumns(json: Uint8Array, partitions: Source["partitions"]): Uint8A
   return utf8Encoder.encode(`${text.slice(0, -1)}${members.size === 0 ? "" : ","}${added.join(",")}}`);
 }
 
-function keyOf({ body, written, unit, number, origin }: FileRow, column: string): Uint8Array {
+function keyOf({ body, written, unit, number, origin }: FileRow, column: string): Uint8Array | null {
   const remedy = "correct it, or change --key-column";
   // Python writes a bare `NaN` for a missing value.
   const json = body === null ? null : quoteNotFinite(decodeUtf8(written ?? body) ?? "", "null");
@@ -67,7 +67,8 @@ function keyOf({ body, written, unit, number, origin }: FileRow, column: string)
     throw new InvalidFile(`${unit} ${number} has a value that is not JSON, so it has no field ${JSON.stringify(column)}; ${remedy}`);
   }
   try {
-    return utf8Encoder.encode(keyOfValue(json, column, { firstLine: number, lastLine: number }));
+    const key = keyOfValue(json, column, { firstLine: number, lastLine: number });
+    return key === null ? null : utf8Encoder.encode(key);
   } catch (error) {
     throw error instanceof InvalidInput ? new InvalidFile(`${error.message.replace(/^line/, unit)}; ${remedy}`) : error;
   }

@@ -6,13 +6,15 @@ import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { formatSize, spellDuration } from "../framework/quantities.ts";
 
-type Settings = Pick<TopicSettingsChanges, "retentionMs" | "compact" | "compactRetention" | "tableRetentionDays">;
+type Settings = Pick<TopicSettingsChanges, "retentionMs" | "compact" | "compactRetention" | "tableRetentionDays" | "files">;
 
 /** `changes` are the settings that the command has set, and `settings` are those that the stream has now. */
 export function noteRetention(self: ProgramProcess, name: string, changes: Settings, settings: Settings): void {
   if (typeof changes.tableRetentionDays === "number") {
     const age = formatCount(changes.tableRetentionDays, "whole day");
-    printNote(self, `retention deletes the rows of the table of ${name} that were appended more than ${age} ago`);
+    const rows = `the rows of the table of ${name} that were appended more than ${age} ago`;
+    const scope = settings.files === "iceberg" ? "" : ", once it has --files iceberg; it never deletes plain files";
+    printNote(self, `retention deletes ${rows}${scope}`);
   }
   if (describeLimits(changes).length === 0) return;
   const limits = describeLimits(settings);

@@ -129,6 +129,8 @@ function scale(text: string, power: number, mustBeExact: boolean): bigint | null
 export function parseEarlyEpoch(
   text: string,
 ): { readonly microseconds: bigint; readonly unit: (typeof EPOCH_UNITS)[number]["name"] } | null {
+  // Digits such as 20300131 are far more likely a date than a time in 1970.
+  if (parseTimeText(text)?.lastPart === "day") return null;
   const value = Number(text);
   const unit = EPOCH_UNITS.find(({ name, end, power }) => name !== "ns" && value < end && value * 10 ** power >= YEAR_ONE_MICROSECONDS);
   if (unit === undefined) return null;

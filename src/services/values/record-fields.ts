@@ -1,13 +1,15 @@
 /** Takes a record's key and event time from fields of its JSON value. Appends over HTTP and the command line share these rules. */
 import { JSON_DEPTH_MAX } from "../../domain/limits.ts";
-import { assert } from "../../lib/assert.ts";
 import { memberOf, unquote, visitMembers } from "../../lib/encoding/json-text.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import { toEventTimeMs } from "../../wire/event-time.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { FieldFinder, type FieldRange } from "./field-finder.ts";
 
-/** Dots separate the names of nested fields, and a leading dot is optional. Null if no field is named. */
+/**
+ * Dots separate the names of nested fields, and a leading dot is optional. A `?` at the end lets the field be absent or null. A name is null
+ * if no field is named.
+ */
 export interface FieldNames {
   readonly keyField: string | null;
   readonly eventTimeField: string | null;
@@ -23,6 +25,7 @@ export type InvalidValue = (problem: string) => Error;
 
 interface Field {
   readonly name: string;
+  readonly isOptional: boolean;
   /** Where it may be. The first one that is present counts. */
   readonly ranges: readonly FieldRange[];
 }
@@ -42,7 +45,7 @@ export class RecordFields {
   }
 
   /**
-   * `json` must be valid. Throws if a field is missing or unusable, because a record without its key would silently lose its order among
+   * `json` must be valid. Throws if a required field is missing, or any is unusable, because a record without its key would silently lose its order among
    * the records of that key.
    */
   read(json: string, invalid: InvalidValue): KeyAndTime {
@@ -59,39 +62,44 @@ export class RecordFields {
   #readFound(json: string, isObject: boolean, invalid: InvalidValue): KeyAndTime {
     const key = this.#key;
     const time = this.#time;
+    const keyValue = key && this.#valueOf(key, json, isObject, invalid);
+    const timeValue = time && this.#valueOf(time, json, isObject, invalid);
     return {
-      key: key === null ? null : toKey(this.#valueOf(key, json, isObject, invalid), key.name, invalid),
-      eventTimeMs: time === null ? undefined : toTime(this.#valueOf(time, json, isObject, invalid), time.name, invalid),
+      key: key === null || keyValue === null ? null : toKey(keyValue, key.name, invalid),
+      eventTimeMs: time === null || timeValue === null ? undefined : toTime(timeValue, time.name, invalid),
     };
   }
 
   #add(name: string): Field {
-    const paths = name.startsWith(".") ? [name, name.slice(1)] : [name];
-    return { name, ranges: paths.map((path) => this.#finder.add(path)) };
+    const isOptional = name.endsWith("?");
+    // The question mark may also be part of the field's own name.
+    const names = isOptional ? [name, name.slice(0, -1)] : [name];
+    const paths = names.flatMap((each) => (each.startsWith(".") ? [each, each.slice(1)] : [each]));
+    return { name: names.at(-1) ?? name, isOptional, ranges: paths.map((path) => this.#finder.add(path)) };
   }
 
-  /** Returns the field's value as it is written. */
-  #valueOf({ name, ranges }: Field, json: string, isObject: boolean, invalid: InvalidValue): string {
+  /** Returns the field's value as it is written, or null if an optional field has none. */
+  #valueOf({ name, isOptional, ranges }: Field, json: string, isObject: boolean, invalid: InvalidValue): string | null {
     const range = isObject ? ranges.find(({ start, end }) => start < end) : undefined;
-    if (range === undefined) throw invalid(describeMissingField(json, name));
+    if (range === undefined) {
+      if (isObject && isOptional) return null;
+      throw invalid(describeMissingField(json, name));
+    }
     // A name that itself contains dots takes precedence over nested fields with the same path.
     const dotted = this.#finder.hasRepeatedField ? memberOf(json, name) : undefined;
-    return dotted ?? json.slice(range.start, range.end);
+    const value = dotted ?? json.slice(range.start, range.end);
+    return isOptional && value === "null" ? null : value;
   }
 }
 
 /** For one value. `json` must be valid. */
-export function keyOfField(json: string, field: string, invalid: InvalidValue): string {
-  const { key } = new RecordFields({ keyField: field, eventTimeField: null }).read(json, invalid);
-  assert(key !== null, "a key field gives a key");
-  return key;
+export function keyOfField(json: string, field: string, invalid: InvalidValue): string | null {
+  return new RecordFields({ keyField: field, eventTimeField: null }).read(json, invalid).key;
 }
 
 /** For one value. `json` must be valid. */
-export function eventTimeOfField(json: string, field: string, invalid: InvalidValue): number {
-  const { eventTimeMs } = new RecordFields({ keyField: null, eventTimeField: field }).read(json, invalid);
-  assert(eventTimeMs !== undefined, "a field for event times gives a time");
-  return eventTimeMs;
+export function eventTimeOfField(json: string, field: string, invalid: InvalidValue): number | undefined {
+  return new RecordFields({ keyField: null, eventTimeField: field }).read(json, invalid).eventTimeMs;
 }
 
 /** Returns a string without its quotes, and a number or a boolean as it is written. Parsing would round an id above 2^53. */
@@ -118,5 +126,6 @@ function describeMissingField(json: string, field: string): string {
     if (names.length <= FIELD_LIST_CHARACTERS_MAX) names += `${names === "" ? "" : ", "}${JSON.stringify(member)}`;
   });
   if (!isObject) return `is not a JSON object, so it has no field ${name}`;
-  return `has no field ${name} (its fields: ${boundedText(names, FIELD_LIST_CHARACTERS_MAX) || "none"})`;
+  const remedy = `if it may be absent, write ${JSON.stringify(`${field}?`)}`;
+  return `has no field ${name} (its fields: ${boundedText(names, FIELD_LIST_CHARACTERS_MAX) || "none"}); ${remedy}`;
 }

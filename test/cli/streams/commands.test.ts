@@ -185,7 +185,9 @@ describe("append", () => {
     const input = '\ufeff{"id":1}\r\n\n{\n"name":2\n}\n{\n "id": "b"\n}\n';
     const { exitCode, errors } = await pico("append /fields --key-field id -H a=1 -H b=2", { input });
     expect(exitCode).toBe(1);
-    expect(errors).toContain('pico: the value on lines 3 to 5 has no field "id" (its fields: "name"); 1 value is durable');
+    expect(errors).toContain(
+      'pico: the value on lines 3 to 5 has no field "id" (its fields: "name"); if it may be absent, write "id?"; 1 value is durable',
+    );
     const resume = /with: pico (.*) < FILE\n$/.exec(errors)?.[1] ?? "";
     expect(resume).toBe(`append /fields --from-line 6 --key-field id --header a=1 --header b=2 --endpoint ${node.picoUrl}`);
     expect((await pico(resume, { input })).exitCode).toBe(0);

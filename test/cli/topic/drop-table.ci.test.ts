@@ -79,6 +79,7 @@ test("a new table does not add its misfits to those of the dropped one", async (
 test("the retention of a table is repeated in words, shown, and takes no unit", async () => {
   expect(await pico("create /kept --files iceberg --table-retention-days 90")).toContain("appended more than 90 whole days ago");
   expect(await pico("topic describe /kept")).toContain(" table-retention-days=90\n");
+  expect(await pico("create /plain --files parquet --table-retention-days 90")).toContain("it never deletes plain files");
   for (const days of ["0", "90d", "1.5", "86400000"]) {
     expect(await pico(`topic set /kept --table-retention-days ${days}`)).toMatch(/^2 .*is not a number of days/);
   }

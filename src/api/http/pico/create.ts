@@ -29,6 +29,10 @@ export async function createInPico(context: PicoContext, exchange: Exchange, nam
     if (!(records instanceof PackedRecords)) rejectTickets(records);
     return createConditionally(context.service, exchange.headers, { ...request, records });
   });
+  // A create ignores its body if the stream exists, which the sender of a batch does not expect.
+  if (!isNew && body.length > 0 && readPlainRequest(exchange).split === true) {
+    throw new PicoError("conflict", "the stream exists already, so none of these records was stored; to append them, use POST");
+  }
   const head = stateHeaders(info);
   if (isNew) head.location = picoLocation(exchange, name);
   return picoResponse(exchange, isNew ? 201 : 200, null, head);

@@ -92,10 +92,12 @@ function decodeValues(deps: PlainBodyDeps, append: PlainAppend, framing: Framing
   const { split, fields } = request;
   checkHeaders(exchange, request);
   const subject = exchange.grant?.subject ?? null;
+  const takesOnlyObjects = framing !== "whole" && target?.expectsObjects === true;
   const options: RecordOptions = {
     framing,
     bytesMax: deps.bodies.bytesMax,
-    refusesArrayLines: framing === "lines" && (mustBeOneEvent(append) || (split === null && request.isFromShipper)),
+    refusesArrayLines: framing === "lines" && (takesOnlyObjects || (split === null && request.isFromShipper)),
+    takesOnlyObjects,
     endsLines: framing !== "whole" && target !== null && !isJsonMime(target.mime),
     shared: whole,
     fields,

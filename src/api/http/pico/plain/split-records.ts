@@ -4,7 +4,7 @@ import { type PackedRecords, RecordPacker } from "../../../../engine/records/pac
 import type { NewRecord } from "../../../../engine/records/record.ts";
 import type { Steps } from "../../../../lib/async/work-queue.ts";
 import { utf8Decoder, utf8Encoder } from "../../../../lib/bytes.ts";
-import { CARRIAGE_RETURN, LINE_FEED, OPEN_BRACKET, SPACE } from "../../../../lib/encoding/ascii.ts";
+import { CARRIAGE_RETURN, LINE_FEED, OPEN_BRACE, OPEN_BRACKET, SPACE } from "../../../../lib/encoding/ascii.ts";
 import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
 import type { EventTimeCheck } from "../../../../services/streams/event-time-rules.ts";
@@ -39,6 +39,8 @@ export interface SplitOptions {
   readonly bytesMax: number;
   /** Refuses a line that is an array, because that is probably a batch with the wrong content type. */
   readonly refusesArrayLines: boolean;
+  /** Refuses any value but an object, because all typed columns of its row would be null. */
+  readonly takesOnlyObjects: boolean;
   /** Makes each record one line with its line feed. Durable Streams joins the records of any stream but one of JSON without a separator. */
   readonly endsLines: boolean;
 }
@@ -129,7 +131,7 @@ function toLine(body: Uint8Array, start: number, end: number, framing: Framing):
 
 function findRecords(
   body: Uint8Array,
-  { framing, bytesMax, refusesArrayLines }: SplitOptions,
+  { framing, bytesMax, refusesArrayLines, takesOnlyObjects }: SplitOptions,
   onValue: OnValue,
   isKnownValid?: IsKnownValid,
 ): Steps<void> {
@@ -142,8 +144,13 @@ function findRecords(
       throw tooLarge(`body has more than ${countMax} ${unit}, the limit per request; send fewer at a time`, countMax);
     }
     if (refusesArrayLines && firstTokenOf(body, start) === OPEN_BRACKET) {
-      const remedy = "to store its elements, send it as application/json with ?split=true; to store each line as it is, add ?split=true";
-      throw invalidBody(`line ${number} is a JSON array, and not one event; ${remedy}`);
+      const remedy = "to store its elements, send it as application/json with ?split=true";
+      const alternative = takesOnlyObjects ? "" : "; to store each line as it is, add ?split=true";
+      throw invalidBody(`line ${number} is a JSON array, and not one event; ${remedy}${alternative}`);
+    }
+    if (takesOnlyObjects && firstTokenOf(body, start) !== OPEN_BRACE) {
+      const remedy = "send objects, and check that they are not encoded as JSON twice";
+      throw invalidBody(`${nameOf(framing, number)} is not a JSON object, so it would leave all typed columns null; ${remedy}`);
     }
     onValue(start, end, number);
   };

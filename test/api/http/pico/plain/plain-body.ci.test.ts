@@ -84,7 +84,9 @@ describe.each([
   test("stores nothing of a body that is refused, and names the cause", async () => {
     const url = await newStream({ ...JSON_TYPE, ...shape });
     expect(await refusalOf(post(url, `${LINES}\n{"page"}`))).toStartWith('400 line 4 is not JSON: unexpected "}"');
-    expect(await refusalOf(post(`${url}?keyField=page`, `${LINES}{"id":1}`))).toBe('400 line 3 has no field "page" (its fields: "id")');
+    expect(await refusalOf(post(`${url}?keyField=page`, `${LINES}{"id":1}`))).toBe(
+      '400 line 3 has no field "page" (its fields: "id"); if it may be absent, write "page?"',
+    );
     expect(await refusalOf(post(`${url}?eventTimeField=at`, `${LINES}{"at":"soon"}`))).toStartWith('400 line 3 has "soon" in field "at"');
     const future = post(`${url}?eventTimeField=at`, `${LINES}\n{"at":"2999-01-01T00:00:00Z"}\n{"at":"3999-01-01T00:00:00Z"}`);
     expect(await refusalOf(future)).toMatch(/^400 the event time 2999-\S+ of line 4 is more than 3600000 ms ahead/);
@@ -202,6 +204,17 @@ test("the body of a create is split only with the parameter", async () => {
   await fetch(whole, { method: "PUT", headers: LINES_TYPE, body: LINES });
   await fetch(`${split}?split=true`, { method: "PUT", headers: JSON_TYPE, body: ARRAY });
   expect([await bodiesOf(whole), await bodiesOf(split)]).toEqual([[LINES], [...EVENTS]]);
+  expect(await refusalOf(fetch(`${split}?split=true`, { method: "PUT", headers: JSON_TYPE, body: ARRAY }))).toMatch(/^409 .*use POST/);
+});
+
+test("a field whose name ends with a question mark may be absent or null", async () => {
+  const url = await newStream();
+  const lines = `{"user":{"id":7},"at":${NOON_MS}}\n{}\n{"user":null,"at":null}\n{"user":{"id":null}}\n{"user":{"id?":8}}\n`;
+  expect((await post(`${url}?keyField=user.id?&eventTimeField=at?`, lines)).status).toBe(200);
+  const records = await recordsOf(url);
+  expect(records.map(({ key }) => key)).toEqual(["7", null, null, null, "8"]);
+  expect(records.map(({ eventTimeMs }) => eventTimeMs ?? null)).toEqual([NOON_MS, null, null, null, null]);
+  expect(await refusalOf(post(`${url}?keyField=user?`, '{"user":{}}'))).toStartWith('400 line 1 has an object in field "user"');
 });
 
 test("lines can go to one partition", async () => {
@@ -224,6 +237,8 @@ describe("an array", () => {
     const url = await newStream({ ...JSON_TYPE, ...shape }, createWithColumns);
     expect(await refusalOf(post(url, ARRAY, JSON_TYPE))).toMatch(/^400 body is a JSON array.*split=true.*split=false/);
     expect(await refusalOf(post(url, ARRAY, LINES_TYPE))).toStartWith("400 line 1 is a JSON array");
+    expect(await refusalOf(post(`${url}?split=true`, ARRAY, LINES_TYPE))).toStartWith("400 line 1 is a JSON array");
+    expect(await refusalOf(post(`${url}?split=true`, JSON.stringify(ARRAY), JSON_TYPE))).toStartWith("400 value 1 is not a JSON object");
     expect(await refusalOf(post(url, LINES, { "content-type": "text/plain" }))).toStartWith("400 body has several JSON values");
     expect((await post(`${url}?split=false`, ARRAY, JSON_TYPE)).status).toBe(200);
     expect((await post(url, EVENTS[0], JSON_TYPE)).status).toBe(200);

@@ -13,6 +13,7 @@ const OPTIONS: RecordOptions = {
   framing: "lines",
   bytesMax: MIB,
   refusesArrayLines: false,
+  takesOnlyObjects: false,
   endsLines: false,
   checkTime: () => {},
   shared: { key: null, headers: [] },
