@@ -1,4 +1,5 @@
 /** The routes under `/_groups` and `/_sys/groups`. Any node serves the list. The others go to the owner of the group's hidden stream. */
+
 import { Type as t } from "@sinclair/typebox";
 import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -16,6 +17,7 @@ import type { Exchange } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, Offset, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
 import { decodeSegment, encodeCursor, listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
+import { ifBodyHas } from "./framework/repeats.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 import { assignmentDocument, Commit, groupDocument, Heartbeat, Join, SESSION_MS_DEFAULT } from "./group-documents.ts";
 
@@ -200,7 +202,8 @@ const remove = route({
 const join = route({
   method: "POST",
   path: "/_groups/{group}/members",
-  isRepeatable: true,
+  // Without either, a repeat would add a second member.
+  isRepeatable: ifBodyHas("instanceId", "memberId"),
   permission: requireConsume,
   owner: coordinator,
   isPoll: true,

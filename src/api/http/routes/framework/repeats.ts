@@ -23,11 +23,11 @@ export function ifQueryHas(parameter: string): RepeatRule {
   return ({ rawQuery }) => new URLSearchParams(rawQuery).has(parameter);
 }
 
-/** Returns the rule for a route whose repeats the server recognizes by this member of the body. */
-export function ifBodyHas(member: string): RepeatRule {
+/** Returns the rule for a route whose repeats the server recognizes by any of these members of the body. */
+export function ifBodyHas(...members: readonly string[]): RepeatRule {
   return ({ body }) => {
     const document = body === null ? null : tryParseBoundedJson(decodeUtf8(body) ?? "");
-    return isObject(document) && typeof document[member] === "string";
+    return isObject(document) && members.some((member) => typeof document[member] === "string" && document[member] !== "");
   };
 }
 

@@ -34,7 +34,7 @@ async function startWithOutage(cluster: PayloadCluster) {
 
 const REPEATABLE: TestRequest[] = [
   ["PUT", "/_groups/billing/offsets", { offsets: { "/orders": { position: 0, metadata: "changed" } } }],
-  ["POST", "/_groups/billing/members", { subscription: ["/orders"] }],
+  ["POST", "/_groups/billing/members", { subscription: ["/orders"], instanceId: "one" }],
   ["POST", `${QUEUE}/receive`, {}],
   ["POST", `${QUEUE}/messages`, { body: "a", id: "order-7" }],
   ["POST", `${QUEUE}/schedules/nightly/run?id=once`],
@@ -54,6 +54,8 @@ test.each(REPEATABLE.map((request) => [request]))("%j gets 504 during an outage 
 const UNREPEATABLE: TestRequest[] = [
   ["POST", `${QUEUE}/messages`, { body: "a" }],
   ["POST", `${QUEUE}/schedules/nightly/run`],
+  ["POST", "/_groups/billing/members", { subscription: ["/orders"] }],
+  ["POST", "/_groups/billing/members", { subscription: ["/orders"], memberId: "", instanceId: "" }],
   ["POST", `${QUEUE}/purge`, {}],
   ["POST", "/orders", { total: 7 }],
 ];
