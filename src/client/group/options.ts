@@ -51,7 +51,7 @@ export interface ConsumerOptions extends CallOptions {
    * @default prints one line with `console.warn`
    */
   readonly onError?: (error: StreamError) => void;
-  /** Retry limits for each outage. @default the client's `retry`, or else any number of attempts within 60 s, at most 1 s apart */
+  /** Retry limits for each outage. @default the client's `retry`, and otherwise no limit, with attempts at most 1 s apart */
   readonly retry?: RetryOptions;
 }
 
@@ -74,7 +74,8 @@ export function toConsumerSettings(names: readonly string[], options: ConsumerOp
   checkInteger("readsMax", readsMax, 1);
   checkInteger("sessionTimeoutMs", sessionTimeoutMs, GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX);
   checkInteger("rebalanceTimeoutMs", rebalanceTimeoutMs, GROUP_SESSION_MS_MIN);
-  const retry = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX, ...clientRetry, ...options.retry };
+  const unlimited = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX };
+  const retry = { ...unlimited, ...clientRetry, ...options.retry };
   const onError = options.onError ?? ((error: StreamError) => printWarning(error.message));
   return { names, from, autoCommit, live, readsMax, clientId, zone, sessionTimeoutMs, rebalanceTimeoutMs, onError, retry, signal };
 }
