@@ -78,12 +78,18 @@ export interface Declaration {
   };
 }
 
-export interface Setting extends Declaration {
+/** The part of a declaration that a client needs. */
+export type TypeDeclaration = Pick<Declaration, "section" | "key" | "type" | "default" | "header">;
+
+interface SettingNames {
   /** The JSON field, which is also the client's option. */
   readonly name: string;
   readonly section: string;
   readonly key: string;
 }
+
+export type Setting = Declaration & SettingNames;
+export type TypedSetting = TypeDeclaration & SettingNames;
 
 export type SettingWith<Part extends keyof Declaration> = Setting & Required<Pick<Declaration, Part>>;
 
@@ -107,17 +113,22 @@ export type Sections<T extends Table> = {
   };
 };
 
-export function listSettings(table: Table): readonly Setting[] {
+export function listSettings(table: Table): readonly Setting[];
+export function listSettings(table: Readonly<Record<string, TypeDeclaration>>): readonly TypedSetting[];
+export function listSettings(table: Readonly<Record<string, TypeDeclaration>>): readonly TypedSetting[] {
   return Object.entries(table).map(([name, declaration]) => ({ name, section: "", key: name, ...declaration }));
 }
 
 /** Selects the settings that declare `part`. */
-export function settingsWith<Part extends keyof Declaration>(part: Part, settings: readonly Setting[]): readonly SettingWith<Part>[] {
-  return settings.filter((setting): setting is SettingWith<Part> => setting[part] !== undefined);
+export function settingsWith<S extends TypedSetting, Part extends keyof S>(
+  part: Part,
+  settings: readonly S[],
+): readonly (S & Required<Pick<S, Part>>)[] {
+  return settings.filter((setting): setting is S & Required<Pick<S, Part>> => setting[part] !== undefined);
 }
 
 /** Builds an object with one field for each setting. Leaves out those for which `read` returns undefined. */
-export function byName<S extends Setting, T>(settings: readonly S[], read: (setting: S) => T | undefined): Record<string, T> {
+export function byName<S extends TypedSetting, T>(settings: readonly S[], read: (setting: S) => T | undefined): Record<string, T> {
   const fields: Record<string, T> = {};
   for (const setting of settings) {
     const value = read(setting);
@@ -132,7 +143,7 @@ export function storedValue({ name, section, key, default: fallback = null }: Se
 }
 
 /** The list of streams writes its fields in snake case. */
-export function listField({ name }: Setting): string {
+export function listField({ name }: TypedSetting): string {
   return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 

@@ -1,23 +1,14 @@
 /**
  * The settings of a stream or topic. Headers, the JSON configuration, the list of streams, CLI flags and output, Kafka configs, the
- * client, the admin API and OpenAPI all read this table, and list the settings in its order. `setting.ts` explains the fields.
+ * admin API and OpenAPI all read this table, and list the settings in its order. Each entry extends one in `stream-setting-types.ts`,
+ * which is all that the client reads. `setting.ts` explains the fields.
  *
  * A setting outside the sections `basics`, `retention`, `scaling`, `files` and `columns` is an option. The server stores it under its
  * name, and `optionOf` reads it.
  *
  * A stream's TTL and expiry are not here, because they cannot be changed and each protocol has its own rules for them.
  */
-import {
-  CONTENT_TYPE_BYTES_MAX,
-  FILES_INTERVAL_MS_DEFAULT,
-  FILES_INTERVAL_MS_MAX,
-  FILES_INTERVAL_MS_MIN,
-  KAFKA_BATCH_BYTES_DEFAULT,
-  PARTITIONS_MAX,
-  TABLE_RETENTION_DAYS_MAX,
-  TOPIC_SEGMENTS_MAX,
-} from "../domain/limits.ts";
-import { MIB } from "../lib/units.ts";
+import { TABLE_RETENTION_DAYS_MAX } from "../domain/limits.ts";
 import {
   byName,
   type Declaration,
@@ -28,26 +19,22 @@ import {
   storedValue,
   type Values,
 } from "./setting.ts";
+import { isCommonSetting, SETTING_TYPES, type SPECIAL_SECTIONS } from "./stream-setting-types.ts";
 
 export const STREAM_SETTINGS = {
   contentType: {
-    section: "basics",
-    type: { kind: "text", noun: "a media type such as application/json", lengthMax: CONTENT_TYPE_BYTES_MAX },
+    ...SETTING_TYPES.contentType,
     description: "The type of the records. Only `application/octet-stream`, the default, can be changed, and that cannot be undone",
   },
   partitions: {
-    section: "basics",
-    type: { kind: "number", min: 1, max: PARTITIONS_MAX },
+    ...SETTING_TYPES.partitions,
     description: "1 for a plain stream, null for an elastic topic. It can only grow, which remaps keys and makes a plain stream a topic",
   },
   retentionMs: {
-    section: "retention",
-    key: "ms",
-    type: { kind: "duration" },
-    default: null,
+    ...SETTING_TYPES.retentionMs,
     description: "Records older than this many milliseconds are trimmed",
     header: {
-      name: "Retention-Ms",
+      ...SETTING_TYPES.retentionMs.header,
       requestText: "Trims records that are older than this many milliseconds.",
       responseText: "Age limit of the records in milliseconds",
     },
@@ -60,13 +47,10 @@ export const STREAM_SETTINGS = {
     },
   },
   retentionBytes: {
-    section: "retention",
-    key: "bytes",
-    type: { kind: "size" },
-    default: null,
+    ...SETTING_TYPES.retentionBytes,
     description: "All but the newest records that hold this many bytes are trimmed",
     header: {
-      name: "Retention-Bytes",
+      ...SETTING_TYPES.retentionBytes.header,
       requestText: "Trims all but the newest records that hold this many bytes.",
       responseText: "Size limit of the stream in bytes",
     },
@@ -82,56 +66,42 @@ export const STREAM_SETTINGS = {
     },
   },
   compact: {
-    section: "compaction",
-    type: { kind: "boolean" },
-    default: false,
+    ...SETTING_TYPES.compact,
     description: "Removes the records that have a later one with the same key. Every record then needs a key",
-    header: { name: "Compact", responseText: "`true` for a compacted stream" },
+    header: { ...SETTING_TYPES.compact.header, responseText: "`true` for a compacted stream" },
     flag: { name: "--compact", help: "keep only the latest record of each key" },
   },
   tombstoneRetentionMs: {
-    section: "compaction",
-    type: { kind: "duration" },
-    default: 86_400_000,
+    ...SETTING_TYPES.tombstoneRetentionMs,
     description: "A tombstone stays for at least this many milliseconds after compaction has removed its key's values",
     flag: { name: "--tombstone-retention", help: "how long compaction keeps the record that deletes a key", example: "1d" },
     kafka: { name: "delete.retention.ms", broker: { name: "log.cleaner.delete.retention.ms", text: "The default of new topics." } },
   },
   compactMinLagMs: {
-    section: "compaction",
-    type: { kind: "duration" },
-    default: 0,
+    ...SETTING_TYPES.compactMinLagMs,
     description: "Compaction leaves a record alone until it is this many milliseconds old",
     flag: { name: "--compact-min-lag", help: "compact only the records that are older than this", example: "1h" },
     kafka: { name: "min.compaction.lag.ms" },
   },
   compactMaxLagMs: {
-    section: "compaction",
-    type: { kind: "duration", min: 1 },
-    default: null,
+    ...SETTING_TYPES.compactMaxLagMs,
     description: "Compaction starts once a new record is this many milliseconds old, however few there are",
     flag: { name: "--compact-max-lag", help: "compact once a new record is this old, however few there are", example: "1d" },
     kafka: { name: "max.compaction.lag.ms", min: 1, noLimit: "9223372036854775807" },
   },
   compactDirtyRatio: {
-    section: "compaction",
-    type: { kind: "fraction" },
-    default: 0.5,
+    ...SETTING_TYPES.compactDirtyRatio,
     description: "Compaction starts once new records make up this share of the stream's bytes",
     flag: { name: "--compact-dirty-ratio", help: "compact once new records make up this share of the bytes" },
     kafka: { name: "min.cleanable.dirty.ratio" },
   },
   compactRetention: {
-    section: "compaction",
-    type: { kind: "choice", choices: ["apply", "ignore"] },
-    default: null,
+    ...SETTING_TYPES.compactRetention,
     description: "Whether retention also trims a compacted stream, which it does unless this is `ignore`. Kafka's `cleanup.policy` sets it",
     flag: { name: "--compact-retention", help: "whether retention also trims a compacted stream; it does unless this is ignore" },
   },
   kafkaMaxMessageBytes: {
-    section: "kafka",
-    type: { kind: "size", max: 2 ** 31 - 1 },
-    default: KAFKA_BATCH_BYTES_DEFAULT,
+    ...SETTING_TYPES.kafkaMaxMessageBytes,
     description: "The largest batch that a Kafka producer may send. Its request must also fit in the server's `--max-request-size`",
     flag: { name: "--kafka-max-message", help: "the largest batch that a Kafka producer may send", example: "10MiB" },
     kafka: {
@@ -141,76 +111,56 @@ export const STREAM_SETTINGS = {
     },
   },
   kafkaTimestampType: {
-    section: "kafka",
-    type: { kind: "choice", choices: ["CreateTime", "LogAppendTime"] },
-    default: "CreateTime",
+    ...SETTING_TYPES.kafkaTimestampType,
     description: "With `LogAppendTime`, the time of the append replaces the event times that senders give their records",
     flag: { name: "--kafka-timestamp-type", help: "whether records keep their event times, which are Kafka's timestamps" },
     kafka: { name: "message.timestamp.type", broker: { name: "log.message.timestamp.type", text: "The default of new topics." } },
   },
   kafkaTimestampAheadMs: {
-    section: "kafka",
-    type: { kind: "duration" },
-    default: 3_600_000,
+    ...SETTING_TYPES.kafkaTimestampAheadMs,
     description: "Event times, which are Kafka's timestamps, may be this many milliseconds ahead of the server's clock",
     flag: { name: "--kafka-timestamp-ahead", help: "how far a record's event time may be in the future", example: "1h" },
     kafka: { name: "message.timestamp.after.max.ms" },
   },
   valueFormat: {
-    section: "schemas",
-    type: { kind: "choice", choices: ["registry"] },
-    default: null,
+    ...SETTING_TYPES.valueFormat,
     description: "With `registry`, the bodies are Avro, Protobuf or JSON with an id from the schema registry, and can be decoded",
-    header: { name: "Value-Format" },
     flag: { name: "--value-format", help: "decode the bodies with the server's schema registry" },
   },
   keyFormat: {
-    section: "schemas",
-    type: { kind: "choice", choices: ["registry"] },
-    default: null,
+    ...SETTING_TYPES.keyFormat,
     description: "With `registry`, the keys have an id from the schema registry, and can be decoded",
-    header: { name: "Key-Format" },
     flag: { name: "--key-format", help: "decode the keys with the server's schema registry" },
   },
   schemaContext: {
-    section: "decoding",
-    type: { kind: "text", noun: "a context of the schema registry, such as .staging", lengthMax: 255 },
-    default: null,
+    ...SETTING_TYPES.schemaContext,
     description:
       "The context of the registry from which the records have their ids. `.` is the default context, and with null it is searched for",
     flag: { name: "--schema-context", help: "take the schemas from this context of the registry; . is its default context" },
   },
   avroBytes: {
-    section: "decoding",
-    type: { kind: "choice", choices: ["raw", "prefixed"] },
-    default: null,
+    ...SETTING_TYPES.avroBytes,
     description:
       "Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. With null, one that may is not decoded",
     flag: { name: "--avro-bytes", help: "whether a key or body that is only Avro bytes or a decimal is prefixed with its length" },
   },
   protected: {
-    section: "protection",
-    type: { kind: "boolean" },
-    default: false,
+    ...SETTING_TYPES.protected,
     description: "Refuses a delete, a trim, a shorter retention and turning on compaction. Turning it off takes the right to delete",
-    header: { name: "Protected", responseText: "`true` for a protected stream" },
+    header: { ...SETTING_TYPES.protected.header, responseText: "`true` for a protected stream" },
     flag: { name: "--protected", help: "refuse a delete, a trim, a shorter retention and turning on compaction" },
     kafka: { name: "pico.protected", isOwn: true },
   },
   minSegments: {
-    section: "scaling",
-    type: { kind: "number", min: 1, max: TOPIC_SEGMENTS_MAX },
+    ...SETTING_TYPES.minSegments,
     description: "Elastic topics only: the fewest active segments",
   },
   maxSegments: {
-    section: "scaling",
-    type: { kind: "number", min: 1, max: TOPIC_SEGMENTS_MAX },
+    ...SETTING_TYPES.maxSegments,
     description: "Elastic topics only: the most active segments",
   },
   splitRecordsPerSec: {
-    section: "scaling",
-    type: { kind: "number", min: 1 },
-    default: 10_000,
+    ...SETTING_TYPES.splitRecordsPerSec,
     description: "Elastic topics only: a segment splits above this many records per second",
     flag: {
       name: "--split-records",
@@ -219,39 +169,27 @@ export const STREAM_SETTINGS = {
     },
   },
   splitBytesPerSec: {
-    section: "scaling",
-    type: { kind: "size", min: 1 },
-    default: 10 * MIB,
+    ...SETTING_TYPES.splitBytesPerSec,
     description: "Elastic topics only: a segment splits above this many bytes per second",
     flag: { name: "--split-bytes", help: "split a segment that takes more than this per second, such as 10MiB", example: "500KB or 10MiB" },
   },
   splitAfterMs: {
-    section: "scaling",
-    type: { kind: "duration" },
-    default: 10_000,
+    ...SETTING_TYPES.splitAfterMs,
     description: "Elastic topics only: how long the load must stay above a limit before a split",
     flag: { name: "--split-after", help: "how long the load must stay high before a split, such as 10s" },
   },
   mergeAfterMs: {
-    section: "scaling",
-    type: { kind: "duration" },
-    default: 5 * 60_000,
+    ...SETTING_TYPES.mergeAfterMs,
     description: "Elastic topics only: how long two neighbours must stay quiet before a merge",
     flag: { name: "--merge-after", help: "how long the load must stay low before a merge, such as 5m" },
   },
   files: {
-    section: "files",
-    key: "format",
-    type: { kind: "choice", choices: ["parquet", "jsonl", "iceberg"] },
-    default: null,
+    ...SETTING_TYPES.files,
     description: "Turns files on or changes their format",
     flag: { name: "--files", help: "have the server write the records continuously as files, or as an Iceberg table" },
   },
   filesIntervalMs: {
-    section: "files",
-    key: "intervalMs",
-    type: { kind: "duration", min: FILES_INTERVAL_MS_MIN, max: FILES_INTERVAL_MS_MAX },
-    default: FILES_INTERVAL_MS_DEFAULT,
+    ...SETTING_TYPES.filesIntervalMs,
     description: "A file ends this many milliseconds after its first record",
     flag: {
       name: "--files-interval",
@@ -260,9 +198,7 @@ export const STREAM_SETTINGS = {
     },
   },
   tableRetentionDays: {
-    section: "table",
-    type: { kind: "number", min: 1, max: TABLE_RETENTION_DAYS_MAX },
-    default: null,
+    ...SETTING_TYPES.tableRetentionDays,
     since: 18,
     description: "The table loses the rows that were appended on a day, in UTC, this many days after that day has ended",
     flag: {
@@ -273,12 +209,11 @@ export const STREAM_SETTINGS = {
     kafka: { name: "pico.table.retention.days", isOwn: true },
   },
   columns: {
-    section: "columns",
-    type: { kind: "columns" },
+    ...SETTING_TYPES.columns,
     description: "The typed columns of Parquet files and tables",
     flag: { name: "--columns", help: "add typed columns, such as page:string,user.id:long,at:timestamp" },
   },
-} as const satisfies Record<string, Declaration & { section: string }>;
+} as const satisfies Record<keyof typeof SETTING_TYPES, Declaration>;
 
 /** The columns are a list, which the CLI adds to and the export stores. Every other setting is one value. */
 const { columns, ...SCALAR_SETTINGS } = STREAM_SETTINGS;
@@ -286,8 +221,6 @@ const { columns, ...SCALAR_SETTINGS } = STREAM_SETTINGS;
 type Table = typeof SCALAR_SETTINGS;
 type AllSections = Sections<Table>;
 
-/** The sections that need code of their own, because not every stream has them or because they are not stored with the others. */
-const SPECIAL_SECTIONS = ["basics", "scaling", "files"] as const;
 type CommonSection = Exclude<keyof AllSections, (typeof SPECIAL_SECTIONS)[number]>;
 
 export type SectionValues<Section extends keyof AllSections> = Values<Table, { section: Section }>;
@@ -309,7 +242,7 @@ export interface StoredSections {
 export const SETTINGS = listSettings(SCALAR_SETTINGS);
 export const COLUMN_SETTINGS = listSettings({ columns });
 /** The settings that every stream and topic has. */
-export const COMMON_SETTINGS = SETTINGS.filter(({ section }) => !SPECIAL_SECTIONS.some((special) => special === section));
+export const COMMON_SETTINGS = SETTINGS.filter(isCommonSetting);
 export const OPTION_SETTINGS = COMMON_SETTINGS.filter(({ section }) => section !== "retention");
 export const RETENTION_SETTINGS = SETTINGS.filter(({ section }) => section === "retention");
 export const HEADER_SETTINGS = settingsWith("header", SETTINGS);

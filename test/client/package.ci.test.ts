@@ -91,7 +91,9 @@ test(
 
     const reader = await bundlePage('import { openStream } from "picomq/client"; openStream("/a", { url: location.origin }).records();');
     expect(reader).toContain("pico-next-seq");
-    expect(reader.length).toBeLessThan(150_000);
+    expect(reader).not.toContain("--retention");
+    // The script has about 131 kB. If this fails, the `metafile` of `Bun.build` shows what each module adds.
+    expect(reader.length).toBeLessThan(132_900);
   },
   BUILD_MS_MAX,
 );

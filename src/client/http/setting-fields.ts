@@ -2,7 +2,7 @@
 
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue, typeOfValue } from "../../wire/setting.ts";
-import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
+import { SETTING_TYPES, TYPED_SETTINGS, typedSettingsIn } from "../../wire/stream-setting-types.ts";
 import { invalidNumber } from "../core/arguments/numbers.ts";
 import { malformed, StreamError } from "../core/errors/stream-error.ts";
 import type { FilesSettings, FilesStatus } from "../core/stream/files.ts";
@@ -16,7 +16,7 @@ export type SettingsDocument = Readonly<Record<string, unknown>>;
  */
 export function checkSetting(name: string, value: unknown): string | undefined {
   if (value === null || value === undefined) return undefined;
-  const type = SETTINGS.find((setting) => setting.name === name)?.type;
+  const type = TYPED_SETTINGS.find((setting) => setting.name === name)?.type;
   if (type === undefined || isNumberType(type)) {
     if (isValid({ kind: "number" }, value)) return String(value);
     throw invalidNumber(name, value, "an integer from 0 to 2^53 - 1");
@@ -37,12 +37,12 @@ export function readFilesSettings(document: SettingsDocument): FilesSettings {
   const { files = null, filesStatus: status } = document;
   const columns = Array.isArray(document.columns) ? { columns: document.columns } : {};
   if (files === null) return columns;
-  if (!isValid(STREAM_SETTINGS.files.type, files) || !isObject(status) || typeof status.location !== "string") {
+  if (!isValid(SETTING_TYPES.files.type, files) || !isObject(status) || typeof status.location !== "string") {
     throw malformed("the stream's settings have files of an unknown format or without a location");
   }
   return {
     ...columns,
-    ...byName(FILES_SETTINGS, (setting) => readSetting(document, setting) ?? setting.default),
+    ...byName(typedSettingsIn("files"), (setting) => readSetting(document, setting) ?? setting.default),
     filesStatus: {
       location: status.location,
       fileCount: readInteger(status, "fileCount"),

@@ -3,7 +3,8 @@
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { parseTimestamp } from "../../wire/rfc3339.ts";
 import { byName, isNumberType, listField } from "../../wire/setting.ts";
-import { HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
+import { TYPED_HEADER_SETTINGS } from "../../wire/stream-setting-types.ts";
+import type { HeaderValues } from "../../wire/stream-settings.ts";
 import { malformed } from "../core/errors/stream-error.ts";
 import type { Retention } from "../core/stream/stream-handle.ts";
 import type { Compaction, Protection, RecordFormats } from "../core/stream/stream-options.ts";
@@ -61,7 +62,7 @@ function readItem(item: unknown): PicoListItem {
 }
 
 function readSettings(item: Readonly<Record<string, unknown>>): HeaderValues {
-  return byName(HEADER_SETTINGS, (setting) => {
+  return byName(TYPED_HEADER_SETTINGS, (setting) => {
     const field = listField(setting);
     if (item[field] === undefined) return setting.default;
     return isNumberType(setting.type) ? readInteger(item, field) : readSetting(item, { ...setting, name: field });

@@ -1,7 +1,8 @@
 /** A topic's kind, size, retention and policy. */
 
 import { byName } from "../../wire/setting.ts";
-import { SCALING_SETTINGS, type SectionValues } from "../../wire/stream-settings.ts";
+import { typedSettingsIn } from "../../wire/stream-setting-types.ts";
+import type { SectionValues } from "../../wire/stream-settings.ts";
 import type { FilesChanges, FilesSettings } from "../core/stream/files.ts";
 import type { ContentTypeSetting, Retention } from "../core/stream/stream-handle.ts";
 import type { StreamOptions, StreamOptionsChanges } from "../core/stream/stream-options.ts";
@@ -59,7 +60,7 @@ export function shapeOf(partitions: number | null, minSegments: number | null, m
 }
 
 export function toTopicSettings(document: SettingsDocument): TopicSettings {
-  const scaling = byName(SCALING_SETTINGS, (setting) => readSetting(document, setting)) as SectionValues<"scaling">;
+  const scaling = byName(typedSettingsIn("scaling"), (setting) => readSetting(document, setting)) as SectionValues<"scaling">;
   const partitions = typeof document.partitions === "number" ? document.partitions : null;
   return {
     ...shapeOf(partitions, scaling.minSegments, scaling.maxSegments),

@@ -1,7 +1,7 @@
 /** Rejects the options that a create would ignore, and says where each of them belongs. */
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
 import type { QueueSettings } from "../../../wire/queue-settings.ts";
-import { HEADER_SETTINGS, SETTINGS } from "../../../wire/stream-settings.ts";
+import { TYPED_HEADER_SETTINGS, TYPED_SETTINGS } from "../../../wire/stream-setting-types.ts";
 import { describeValue, invalidInput } from "./input.ts";
 
 /** `durable` is a stream of the Durable Streams client. */
@@ -36,7 +36,7 @@ const QUEUE_SETTING_NAMES: Readonly<Record<keyof QueueSettings, true>> = {
   labels: true,
 };
 
-const COMMON_OPTIONS = ["contentType", ...HEADER_SETTINGS.map(({ name }) => name), "files", "signal"];
+const COMMON_OPTIONS = ["contentType", ...TYPED_HEADER_SETTINGS.map(({ name }) => name), "files", "signal"];
 const STREAM_OPTIONS = ["ttlSeconds", "expiresAt", "close", "body"];
 /** These say what a new stream holds. They are not settings, so `ensure` does not take them. */
 const CONTENT_OPTIONS = ["close", "body", "fork"];
@@ -110,7 +110,7 @@ function namesGiven(method: string, options: object): string[] {
 function defaultOf(name: string): unknown {
   if (name === "partitions") return 1;
   if (name === "close") return false;
-  return SETTINGS.find((setting) => setting.name === name)?.default;
+  return TYPED_SETTINGS.find((setting) => setting.name === name)?.default;
 }
 
 /** Returns null if no handle has such an option. */
@@ -127,10 +127,12 @@ function remedyFor(method: string, handle: Handle, name: string): string | null 
 }
 
 function isTopicSetting(name: string): boolean {
-  return SHAPE_OPTIONS.includes(name) || SETTINGS.some((setting) => setting.name === name && setting.section === "scaling");
+  return SHAPE_OPTIONS.includes(name) || TYPED_SETTINGS.some((setting) => setting.name === name && setting.section === "scaling");
 }
 
 /** True for every setting of a stream or topic. */
 function isSourceSetting(name: string): boolean {
-  return [...OPTIONS.durable, ...SHAPE_OPTIONS, "columns", "backfill"].includes(name) || SETTINGS.some((setting) => setting.name === name);
+  return (
+    [...OPTIONS.durable, ...SHAPE_OPTIONS, "columns", "backfill"].includes(name) || TYPED_SETTINGS.some((setting) => setting.name === name)
+  );
 }
