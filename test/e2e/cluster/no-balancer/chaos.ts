@@ -8,6 +8,7 @@
  * earlier addresses is left. The faults take turns for `--seconds`, and each occurs at least once. What must hold:
  *
  * - Every load catches up while the node is away.
+ * - So do a worker and a reader that have only just begun to wait at that node.
  * - No call fails during a drain. When a node dies or freezes, only an append that its client cannot retry may fail.
  * - Nothing is lost, repeated or reordered.
  *
@@ -27,6 +28,7 @@ import { type Load, Traffic } from "../load-balancer/traffic.ts";
 import { PicoCommand } from "../pico-command.ts";
 import { problemsOf } from "../problems-of.ts";
 import { FAULTS, type Stage } from "./faults.ts";
+import { IdleClients } from "./idle-clients.ts";
 import { Nodes } from "./nodes.ts";
 import { ResultCommands } from "./result-commands.ts";
 
@@ -51,6 +53,12 @@ interface Security {
   readonly token: string;
   readonly authorityPath: string;
   readonly nodeFlags: readonly string[];
+}
+
+/** The clients that are started anew for each fault. */
+interface Waiters {
+  readonly resultCommands: ResultCommands;
+  readonly idleClients: IdleClients;
 }
 
 const { values: flags } = parseArgs({
@@ -90,12 +98,12 @@ async function run({ cluster, verdicts, seconds }: ChaosRun): Promise<void> {
 
   const runProblems = await problemsOf(async () => {
     await Promise.all(loadNames.map((name) => LOADS[name]?.(traffic)));
-    const resultCommands = await ResultCommands.start(traffic);
+    const waiters = { resultCommands: await ResultCommands.start(traffic), idleClients: new IdleClients(traffic) };
     await traffic.untilCaughtUp();
     const endMs = performance.now() + seconds * 1000;
     do {
       for (const name of faultNames) {
-        for (const nodeId of nodes.ids) await inject(name, nodeId, { cluster, nodes, traffic }, resultCommands);
+        for (const nodeId of nodes.ids) await inject(name, nodeId, { cluster, nodes, traffic }, waiters);
       }
     } while (performance.now() < endMs);
     return [];
@@ -105,18 +113,20 @@ async function run({ cluster, verdicts, seconds }: ChaosRun): Promise<void> {
   verdicts.judge("the nodes log no unexpected error", unexpectedErrors(cluster));
 }
 
-async function inject(name: string, nodeId: number, stage: Stage, resultCommands: ResultCommands): Promise<void> {
+async function inject(name: string, nodeId: number, stage: Stage, { resultCommands, idleClients }: Waiters): Promise<void> {
   const { nodes, traffic } = stage;
   const fault = FAULTS[name];
   if (fault === undefined) throw new Error(`there is no fault ${name}`);
-  await resultCommands.waitDuring(nodes.urlOf(nodeId), async () => {
+  const begin = async (): Promise<void> => {
     traffic.phase = { name: `the ${name} of node ${nodeId}`, isGraceful: fault.isGraceful };
     const startedMs = performance.now();
     await fault.begin(stage, nodeId);
     await traffic.untilCaughtUp();
     const tookSeconds = ((performance.now() - startedMs) / 1000).toFixed(1);
     console.log(`${new Date().toISOString()} ${traffic.phase.name}: caught up after ${tookSeconds} s, last with ${traffic.slowestName}`);
-  });
+  };
+  const url = nodes.urlOf(nodeId);
+  await resultCommands.waitDuring(url, () => idleClients.waitDuring(url, begin));
   await fault.end(stage, nodeId);
   await traffic.untilCaughtUp();
 }
