@@ -2,7 +2,7 @@
 
 /** In a request, the version of the client's list. In a response, a newer list. */
 export const NODES_HEADER = "pico-nodes";
-/** In a request, the only cluster that may serve it. In the response to a readiness probe, the cluster of the node. */
+/** In a request, the only cluster that may serve it. In the response to that or to a readiness probe, the node's cluster. */
 export const CLUSTER_HEADER = "pico-cluster";
 /** The version that a client without a list sends. */
 export const NO_NODES = "none";

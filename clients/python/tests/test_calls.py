@@ -429,6 +429,12 @@ def test_a_replay_does_not_encode_the_children_of_a_stored_call(node, queue, par
     assert (parent.result(0), len(injected)) == ([1, 2], 2)
 
 
+def test_the_children_may_come_from_a_client_whose_urls_overlap_with_the_workers(node, queue, parent, children):
+    listed = Client([node.url.replace("127.0.0.1", "localhost"), node.url]).queue(children.name)
+    deliver(queue, lambda job: job.call_each("each", listed, [1]))
+    assert parent.describe().state == "delayed"
+
+
 def test_a_mistake_makes_a_dead_letter_and_sends_no_child(node, queue, parent, children):
     for target, values, problem in [
         (children.name, [1], "in place of a queue"),

@@ -47,7 +47,7 @@ class FakeCluster:
 
     def __init__(self, clock, case):
         self.probe_count = 0
-        #: The nodes that have got a token while they were foreign or old, or over plain HTTP after `https` was used.
+        #: The nodes that have got a token while they were foreign, strangers or old, or over plain HTTP after `https` was used.
         self.exposed_to = set()
         self._clock = clock
         self._listed = case.get("listed", ["a", "b", "c"])
@@ -74,9 +74,16 @@ class FakeCluster:
         self._note_token(url, headers)
         deadline = self._clock.monotonic() + timeout
         self._wait(name, 0, attempt, deadline)
+        state = self._states.get(name)
+        if state == "stranger":
+            return response(404, {}, b"no such page")
         if is_probe:
-            return self._respond_to_probe(self._states.get(name))
+            return self._respond_to_probe(state)
         served = self._serve(url, headers)
+        if state == "filtered":
+            served.headers.pop("pico-nodes", None)
+        if state != "old" and "pico-cluster" in headers:
+            served.headers["pico-cluster"] = "theirs" if state == "foreign" else "ours"
         if served.status == 200 and "live=long-poll" in url.query:
             self._wait(name, POLL_SECONDS, attempt, deadline)
         return served
@@ -92,7 +99,7 @@ class FakeCluster:
 
     def _note_token(self, url, headers):
         self._has_used_tls = self._has_used_tls or url.scheme == "https"
-        is_stranger = self._states.get(url.hostname) in ("foreign", "old") or (self._has_used_tls and url.scheme == "http")
+        is_stranger = self._states.get(url.hostname) in ("foreign", "stranger", "old") or (self._has_used_tls and url.scheme == "http")
         if is_stranger and "authorization" in headers:
             self.exposed_to.add(url.hostname)
 
@@ -105,7 +112,8 @@ class FakeCluster:
 
     def _serve(self, url, sent):
         state = self._states.get(url.hostname)
-        if state == "foreign" and sent.get("pico-cluster", "theirs") != "theirs":
+        cluster = "theirs" if state == "foreign" else "ours"
+        if sent.get("pico-cluster", cluster) != cluster:
             return unavailable({"pico-subcode": "wrong_cluster"})
         if state == "stopping":
             return unavailable({"pico-subcode": "node_stopping"})
@@ -114,6 +122,8 @@ class FakeCluster:
         headers = self._list_for(state, sent.get("pico-nodes"))
         if self._owner not in (None, url.hostname):
             return response(307, {**headers, "location": url._replace(scheme="http", netloc=self._owner).geturl()})
+        if "live=long-poll" in url.query and sent.get("pico-nodes") == "none" and "pico-nodes" in headers:
+            return response(307, {**headers, "location": f"?{url.query}"})
         return response(200, {**headers, "served-by": url.hostname})
 
     def _list_for(self, state, known_version):
@@ -176,10 +186,14 @@ def test_case(monkeypatch, case, seed):
     cluster = FakeCluster(clock, case)
     simulate(monkeypatch, clock, cluster, seed)
     urls = [name if "://" in name else f"http://{name}" for name in case.get("url", ["a"])]
-    transport = Client(urls, token="secret")._transport
 
     def run_steps():
+        first_transport = transport = Client(urls, token="secret")._transport
         for step in case["steps"]:
+            if step.get("isNewClient"):
+                transport = Client(urls, token="secret")._transport
+            if step.get("isFirstClient"):
+                transport = first_transport
             run_step(clock, cluster, transport, step)
 
     clock.run(run_steps)

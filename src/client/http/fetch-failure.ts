@@ -33,8 +33,15 @@ export function isLookupFailure(error: unknown): boolean {
  * and report only the second attempt. So its report is trusted only unless `mayBeResent`.
  */
 export function isNeverSent(error: unknown, mayBeResent: boolean): boolean {
-  const isUnconnected = (one: unknown) => UNCONNECTED_TEXTS.has(codeOf(one)) || tlsFailureOf(one) !== null;
   return isUnconnected(causeOf(error)) || (!mayBeResent && isUnconnected(error));
+}
+
+/** Codes such as `EHOSTUNREACH` and `ETIMEDOUT` also end open connections, so for those the system call decides. */
+function isUnconnected(error: unknown): boolean {
+  if (UNCONNECTED_TEXTS.has(codeOf(error)) || codeOf(error) === "UND_ERR_CONNECT_TIMEOUT" || tlsFailureOf(error) !== null) return true;
+  // Node lists one error for each address of a host name.
+  const { syscall, errors } = (error ?? {}) as { readonly syscall?: unknown; readonly errors?: unknown };
+  return syscall === "connect" || (Array.isArray(errors) && errors.length > 0 && errors.every(isUnconnected));
 }
 
 function messageOf(error: unknown): string {

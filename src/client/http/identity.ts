@@ -5,6 +5,8 @@ import type { CallOptions } from "../core/options.ts";
 import { parseJson } from "../core/values.ts";
 import type { Transport } from "./transport.ts";
 
+export const IDENTITY_PATH = "/_sys/identity";
+
 /** The holder of the client's token. If the server runs without auth, every member is null. */
 export interface Identity {
   /** The id of the stored token that gives the rights. */
@@ -16,7 +18,7 @@ export interface Identity {
 }
 
 export async function readIdentity(transport: Transport, { signal }: CallOptions): Promise<Identity> {
-  const response = await transport.request({ method: "GET", path: "/_sys/identity", isRepeatable: true, signal });
+  const response = await transport.request({ method: "GET", path: IDENTITY_PATH, isRepeatable: true, signal });
   const document = parseJson(new TextDecoder().decode(response.body));
   if (!isObject(document) || typeof document.auth !== "string") throw malformed("the response is not an identity");
   return { id: textOrNull(document.id), subject: textOrNull(document.subject), user: textOrNull(document.user) };

@@ -82,10 +82,14 @@ export class ShortTimeouts {
   }
 }
 
-function shortTimeoutMs({ path, body, waitMs }: TimedRequest, timeoutCount: number): number {
-  const pollMs = waitMs ?? (LONG_POLL_PARAMETER.test(path) ? LONG_POLL_SECONDS_DEFAULT * 1000 : 0);
-  const uploadMs = Math.floor(((body?.length ?? 0) / MIB) * UPLOAD_MS_PER_MIB);
-  return pollMs + (RESPONSE_MS + uploadMs) * 2 ** timeoutCount;
+/** Returns how long the request asks the server to wait. */
+export function pollMsOf({ path, waitMs }: TimedRequest): number {
+  return waitMs ?? (LONG_POLL_PARAMETER.test(path) ? LONG_POLL_SECONDS_DEFAULT * 1000 : 0);
+}
+
+function shortTimeoutMs(request: TimedRequest, timeoutCount: number): number {
+  const uploadMs = Math.floor(((request.body?.length ?? 0) / MIB) * UPLOAD_MS_PER_MIB);
+  return pollMsOf(request) + (RESPONSE_MS + uploadMs) * 2 ** timeoutCount;
 }
 
 /** Returns what the attempts of one request have in common, or null if the request must not arrive late. */

@@ -15,7 +15,7 @@ import { KIB, MIB } from "../../lib/units.ts";
 import { LIMIT_HEADER } from "../../wire/header-names.ts";
 import { checkTimeout } from "../core/arguments/numbers.ts";
 import { Deadline, TimedOut } from "../core/async/deadline.ts";
-import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
+import { type ClientSeams, type Fetch, globalSeams, IS_BROWSER } from "../core/environment.ts";
 import { explainReason } from "../core/errors/abort.ts";
 import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_SILENCE_WITHOUT_RETRIES_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
@@ -25,10 +25,11 @@ import { KnownNodes } from "../nodes/known-nodes.ts";
 import { isDowngrade, parseServerUrl, parseServerUrls, prefixOf } from "../nodes/server-urls.ts";
 import { describeFailure, isNeverSent } from "./fetch-failure.ts";
 import { FirstContact } from "./first-contact.ts";
+import { IDENTITY_PATH } from "./identity.ts";
 import { waitingForLimits } from "./limit-wait.ts";
 import { withPriority } from "./priority-fetch.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
-import { isHarmlessIfLate, ShortTimeouts } from "./short-timeouts.ts";
+import { isHarmlessIfLate, pollMsOf, ShortTimeouts } from "./short-timeouts.ts";
 import { TokenSource } from "./token-source.ts";
 import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secrets.ts";
 
@@ -46,7 +47,7 @@ export interface HttpRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "PATCH" | "DELETE";
   /** Path and query, relative to the client's URL. */
   readonly path: string;
-  /** A node's URL, to use in place of the current one. */
+  /** A node's URL, to use in place of the current one while that node is known to be in the cluster. */
   readonly address?: string | undefined;
   readonly headers?: Readonly<Record<string, string | undefined>>;
   readonly body?: Uint8Array<ArrayBuffer> | undefined;
@@ -142,6 +143,8 @@ const REDIRECT_ADVICE = "after a redirect; a web page can follow it only to a se
 export class Transport {
   /** The first URL that was given, without a trailing slash. Requests go to `address`. */
   readonly base: string;
+  /** All URLs that were given, with commas between them. */
+  readonly givenUrls: string;
   /** The path of the base URL, which precedes every stream name. */
   readonly prefix: string;
   readonly seams: ClientSeams & SharedNodes;
@@ -168,10 +171,11 @@ export class Transport {
   ) {
     const urls = parseServerUrls(options?.url);
     this.base = urls[0];
+    this.givenUrls = urls.join();
     this.prefix = prefixOf(new URL(this.base));
     this.seams = { ...globalSeams, fetch: defaultFetch, knownNodes: new Map(), ...options.seams };
-    this.#nodes = this.seams.knownNodes.get(urls.join()) ?? new KnownNodes(urls, this.seams);
-    this.seams.knownNodes.set(urls.join(), this.#nodes);
+    this.#nodes = this.seams.knownNodes.get(this.givenUrls) ?? new KnownNodes(urls, this.seams);
+    this.seams.knownNodes.set(this.givenUrls, this.#nodes);
     this.retry = options.retry ?? {};
     this.#fetch = this.seams.fetch;
     const token = options.token ?? null;
@@ -277,7 +281,7 @@ export class Transport {
         const token = (await this.#tokens?.current(signal)) ?? null;
         const { address } = this;
         const headers = headersOf(request, token);
-        this.#nodes.addHeaders(address, headers);
+        this.#nodes.addHeaders(address, request.method, headers, false);
         const response = await this.#reach(address, request, deadline, trail, () => send(address + request.path, headers));
         if (!mayRenew || !(await this.#renews(response, token, signal))) return response;
       }
@@ -377,7 +381,9 @@ export class Transport {
 
   /** A request that its node has never got may go to another, whatever it does. */
   async #send(request: HttpRequest, deadline: Deadline, trail: Trail): Promise<Response> {
-    if (request.address !== undefined) return this.#sendAt(request.address, request, deadline, trail);
+    if (request.address !== undefined && this.#nodes.trusts(request.address))
+      return this.#sendAt(request.address, request, deadline, trail);
+    if (IS_BROWSER && this.#nodes.awaitsList && (request.isUrgent || pollMsOf(request) > 0)) await this.#askForList(deadline.signal);
     const checking = this.#nodes.checkBeforeUse(deadline.signal);
     if (checking !== null) await checking;
     const { address } = this;
@@ -389,6 +395,12 @@ export class Transport {
       trail.isSent = false;
       return this.#sendAt(this.address, request, deadline, trail);
     }
+  }
+
+  /** A node redirects the first wait of any other client to deliver its list, but a web page cannot read the headers of a redirect. */
+  async #askForList(signal: AbortSignal): Promise<void> {
+    // The request that follows meets the same failure, and reports it.
+    await this.attemptWithoutWaiting({ method: "GET", path: IDENTITY_PATH, isRepeatable: true, signal }).catch(() => undefined);
   }
 
   /** Follows redirects and returns the final response, or throws if it is an error. */
@@ -404,7 +416,7 @@ export class Transport {
       const token = this.#tokens === null || isOutside ? null : await this.#tokens.current(signal);
       signal.throwIfAborted();
       const headers = headersOf(request, token);
-      if (!isOutside) this.#nodes.addHeaders(address, headers);
+      if (!isOutside) this.#nodes.addHeaders(address, request.method, headers, hops.length > 0);
       const send = () => this.#sendTo(url, request, signal, headers, trail);
       const response = await this.#reach(isOutside ? null : address, request, deadline, trail, send);
       this.#isConnected = true;
@@ -441,17 +453,27 @@ export class Transport {
     trail.address = address;
     this.#watch(request, deadline, trail);
     if (address === null) return send();
+    const wasCurrent = address === this.address;
     let response: Response;
     try {
       response = await send();
+      if (!this.#nodes.noteResponse(address, response)) await this.#rejectStranger(address, wasCurrent, response, deadline.signal);
     } catch (error) {
       trail.unwatch?.();
       await this.#nodes.noteFailure(address, request.signal?.aborted ? "aborted" : "unanswered", deadline.signal);
       throw error;
     }
-    this.#nodes.noteResponse(address, response);
     if (UNAVAILABLE_STATUSES.includes(response.status)) await this.#nodes.noteFailure(address, "rejected", deadline.signal);
     return response;
+  }
+
+  /** Throws if a response that has not shown the cluster comes from another server. */
+  async #rejectStranger(address: string, wasCurrent: boolean, response: Response, signal: AbortSignal): Promise<void> {
+    // An owner may run 0.11.0, which never shows its cluster.
+    if (UNAVAILABLE_STATUSES.includes(response.status) || (!wasCurrent && response.status < 400)) return;
+    if (!(await this.#nodes.isStranger(address, wasCurrent, signal))) return;
+    discard(response);
+    throw new Error("another server has taken the node's address");
   }
 
   #watch(request: HttpRequest, deadline: Deadline, trail: Trail): void {

@@ -10,6 +10,8 @@ export interface ProbeResult {
   readonly isFit: boolean;
   /** Null for a node of 0.11.0, and for any other server. */
   readonly status: NodeStatus | null;
+  /** It has responded as a node of 0.11.0 does. */
+  readonly mayBeOldNode: boolean;
 }
 
 /** Returns null if no node responds. */
@@ -23,7 +25,8 @@ export async function probe({ fetch, clock }: ClientSeams, address: string, sign
     // A gateway gives these in place of a node.
     if (response.status === 502 || response.status === 504) return null;
     const status = parseNodeStatus(response.headers.get(CLUSTER_HEADER));
-    return { isFit: response.status < 500 && !status?.isIsolated, status };
+    const mayBeOldNode = status === null && (response.status === 200 || response.status === 503);
+    return { isFit: response.status < 500 && !status?.isIsolated, status, mayBeOldNode };
   } catch {
     // The reason does not matter to the choice of a node. The request that has led here reports its own.
     return null;

@@ -47,6 +47,18 @@ test("the list is sent only to a client that asks for it, and has another versio
   expect((await listAt(`${first.pico}/orders`, { "pico-nodes": "00000000" }))?.version).toBe(version);
 });
 
+test("a long poll of a client without a list is redirected to itself, with the list", async () => {
+  for (const [url, query] of [
+    [second.pico, "?seq=0&live=long-poll"],
+    [second.durableStreams, "?offset=now&live=long-poll"],
+  ]) {
+    const { status, headers } = await send(ROOT, `${url}/orders${query}`, { headers: ASKS, redirect: "manual" });
+    expect([status, headers.get("location"), headers.get("cache-control")]).toEqual([307, query, "no-store"]);
+    expect(parseNodeList(headers.get("pico-nodes"))?.urls).toHaveLength(3);
+  }
+  expect((await send(ROOT, `${second.pico}/orders`, { headers: ASKS, redirect: "manual" })).status).toBe(200);
+});
+
 test("any token gets the list, but a request without one does not", async () => {
   const token = await issue(second, { groups: { stream: { read: true } }, audiences: ["pico"] });
   expect((await listAt(`${second.pico}/_sys/identity`, ASKS, token))?.urls).toHaveLength(3);
@@ -83,5 +95,6 @@ test("a probe without a token shows the cluster, and a request for another clust
     const { status, headers } = await send("a token of that cluster", `${url}/new`, misdirected);
     expect([status, headers.get("pico-subcode"), headers.get("pico-nodes")]).toEqual([503, "wrong_cluster", null]);
   }
-  expect((await send(ROOT, `${first.pico}/new`, { method: "PUT", headers: { "pico-cluster": cluster } })).status).toBe(201);
+  const served = await send(ROOT, `${first.pico}/new`, { method: "PUT", headers: { "pico-cluster": cluster } });
+  expect([served.status, served.headers.get("pico-cluster")]).toEqual([201, cluster]);
 });

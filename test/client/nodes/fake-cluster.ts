@@ -12,6 +12,8 @@ export type NodeState =
   | "stopping" // is not ready, and rejects requests with `node_stopping`
   | "isolated" // has lost the database, and rejects requests
   | "foreign" // is a single node of another cluster
+  | "stranger" // is some other server, which responds with 404
+  | "filtered" // is behind a gateway that drops the list from its responses
   | "old"; // runs 0.11.0
 
 /** How long a long poll waits for its record. */
@@ -24,7 +26,9 @@ export class FakeCluster {
   owner: string | null = null;
   failoverTimeoutMs = 5000;
   probeCount = 0;
-  /** The nodes that have got a token while they were foreign or old, or over plain HTTP after `https` was used. */
+  /** What a request to a dead node throws. */
+  refusal = new Error("fetch failed", { cause: { code: "ECONNREFUSED" } });
+  /** The nodes that have got a token while they were foreign, strangers or old, or over plain HTTP after `https` was used. */
   readonly exposedTo = new Set<string>();
   readonly #states = new Map<string, NodeState>();
   #hasUsedTls = false;
@@ -40,14 +44,20 @@ export class FakeCluster {
     const name = url.hostname;
     const isProbe = url.pathname.endsWith("/_sys/ready");
     if (isProbe) this.probeCount += 1;
-    if (this.#stateOf(name) === "dead") throw new Error("fetch failed", { cause: { code: "ECONNREFUSED" } });
+    if (this.#stateOf(name) === "dead") throw this.refusal;
     if (this.#stateOf(name) === "dying") {
       this.set({ [name]: "dead" });
       throw new Error("fetch failed", { cause: { code: "ECONNRESET" } });
     }
     this.#noteToken(url, init);
     await this.#whileFrozen(name, init.signal);
-    return isProbe ? this.#respondToProbe(this.#stateOf(name)) : this.#serve(url, init);
+    const state = this.#stateOf(name);
+    if (state === "stranger") return new Response("no such page", { status: 404 });
+    if (isProbe) return this.#respondToProbe(state);
+    const response = await this.#serve(url, init);
+    if (state === "filtered") response.headers.delete("pico-nodes");
+    if (state !== "old" && init.headers.has("pico-cluster")) response.headers.set("pico-cluster", state === "foreign" ? "theirs" : "ours");
+    return response;
   };
 
   #stateOf(name: string): NodeState {
@@ -60,7 +70,7 @@ export class FakeCluster {
 
   #noteToken({ protocol, hostname }: URL, { headers }: FetchInit): void {
     this.#hasUsedTls ||= protocol === "https:";
-    const isStranger = ["foreign", "old"].includes(this.#stateOf(hostname)) || (this.#hasUsedTls && protocol === "http:");
+    const isStranger = ["foreign", "stranger", "old"].includes(this.#stateOf(hostname)) || (this.#hasUsedTls && protocol === "http:");
     if (isStranger && headers.has("authorization")) this.exposedTo.add(hostname);
   }
 
@@ -75,14 +85,19 @@ export class FakeCluster {
 
   async #serve({ hostname: name, pathname, search }: URL, { headers: sent, signal }: FetchInit): Promise<Response> {
     const state = this.#stateOf(name);
-    if (state === "foreign" && (sent.get("pico-cluster") ?? "theirs") !== "theirs") return unavailable({ "pico-subcode": "wrong_cluster" });
+    const cluster = state === "foreign" ? "theirs" : "ours";
+    if ((sent.get("pico-cluster") ?? cluster) !== cluster) return unavailable({ "pico-subcode": "wrong_cluster" });
     if (state === "stopping") return unavailable({ "pico-subcode": "node_stopping" });
     if (state === "isolated") return unavailable({});
     const headers = this.#listFor(state, sent.get("pico-nodes"));
     if (this.owner !== null && this.owner !== name) {
       return new Response(null, { status: 307, headers: { ...headers, location: `http://${this.owner}${pathname}${search}` } });
     }
-    if (search.includes("live=long-poll")) await pause(this.clock, POLL_MS, signal);
+    const isPoll = search.includes("live=long-poll");
+    if (isPoll && sent.get("pico-nodes") === "none" && "pico-nodes" in headers) {
+      return new Response(null, { status: 307, headers: { ...headers, location: search } });
+    }
+    if (isPoll) await pause(this.clock, POLL_MS, signal);
     await this.#whileFrozen(name, signal);
     return new Response(search.includes("live=sse") ? this.#silentBody(signal) : null, { headers: { ...headers, "served-by": name } });
   }

@@ -19,6 +19,7 @@ let folder: TemporaryFolder;
 let owner: MemoryNode;
 let edge: MemoryNode;
 let atOwner: PicoClient;
+let unworkedRef: string;
 
 beforeAll(async () => {
   folder = await makeTemporaryFolder();
@@ -26,6 +27,9 @@ beforeAll(async () => {
   owner = await MemoryNode.start({ ...settingsIn(folder.path, 1), slots: 0 });
   edge = await MemoryNode.start({ ...settingsIn(folder.path, 2), slots: 0 });
   atOwner = new PicoClient({ url: owner.pico, token: ROOT });
+  await atOwner.stream("/idle").create();
+  for (const name of ["idle", "also-idle", "unworked"]) await atOwner.queue(name).create();
+  unworkedRef = await atOwner.queue("unworked").send("job", { output: true });
 }, TEST_MS_MAX);
 
 afterAll(async () => {
@@ -109,6 +113,37 @@ test.each(Object.entries(FEATURES))(
     const name = `/${feature.replaceAll(/\W/g, "-")}`;
     await atOwner.stream(name).create({ body: "first" });
     await use(await clientOfDeadNode(), name);
+  },
+  TEST_MS_MAX,
+);
+
+/** Each waits for something that never comes. */
+const FIRST_WAITS: Record<string, (client: PicoClient, signal: AbortSignal) => Promise<unknown>> = {
+  "a worker": (client, signal) => client.queue("idle").work(() => {}, { signal }),
+  "a worker of several queues": (client, signal) => client.work(["idle", "also-idle"], () => {}, { signal }),
+  "a receive": (client, signal) => client.queue("idle").receive({ waitMs: 20_000, signal }),
+  "a result": (client, signal) => client.queue("unworked").job(unworkedRef).result({ signal }),
+  "a read": (client, signal) => client.stream("/idle").read({ from: 0, wait: true, signal }),
+  "a long poll": (client, signal) => client.stream("/idle").records({ live: "long-poll", signal }).next(),
+  "an event stream": (client, signal) => client.stream("/idle").records({ live: "sse", signal }).next(),
+};
+
+test.each(Object.entries(FIRST_WAITS))(
+  "a new client learns the nodes from the owner before %s has waited",
+  async (_name, wait) => {
+    const stopping = new AbortController();
+    const firstResponse = Promise.withResolvers<Response>();
+    const fetch: typeof globalSeams.fetch = async (target, init) => {
+      const response = await globalSeams.fetch(target, init);
+      firstResponse.resolve(response);
+      return response;
+    };
+    const waiting = wait(new PicoClient({ url: owner.pico, token: ROOT, seams: { fetch } }), stopping.signal);
+    // A wait that runs to its end takes 20 s or more.
+    const response = await Promise.race([firstResponse.promise, Bun.sleep(15_000)]);
+    stopping.abort();
+    await Promise.allSettled([waiting]);
+    expect(response?.headers.get("pico-nodes")).toContain(edge.pico);
   },
   TEST_MS_MAX,
 );

@@ -17,6 +17,9 @@ interface Change {
 
 interface Step extends Change {
   readonly waitMs?: number;
+  /** From here on, calls are made by another client with the same options, or again by the first. */
+  readonly isNewClient?: boolean;
+  readonly isFirstClient?: boolean;
   readonly call?: keyof typeof REQUESTS;
   /** A change while the call is open. */
   readonly meanwhile?: Change & { readonly afterMs: number };
@@ -55,12 +58,16 @@ const STEP_MS = 500;
 class Stage {
   readonly clock = new ManualClock();
   readonly cluster = new FakeCluster(this.clock);
-  readonly transport: Transport;
+  readonly newTransport: () => Transport;
+  readonly firstTransport: Transport;
+  transport: Transport;
 
   constructor(seed: number, names: readonly string[] = ["a"]) {
     const url = names.map((name) => (name.includes("://") ? name : `http://${name}`));
     const seams = { clock: this.clock, fetch: this.cluster.fetch, random: new SeededRandom(seed) };
-    this.transport = new Transport({ url, token: "secret", retry: { onPause: () => {} }, seams }, picoError);
+    this.newTransport = () => new Transport({ url, token: "secret", retry: { onPause: () => {} }, seams }, picoError);
+    this.firstTransport = this.newTransport();
+    this.transport = this.firstTransport;
   }
 
   apply({ set = {}, list = this.cluster.listed, owner }: Change): void {
@@ -90,6 +97,8 @@ async function runStep(stage: Stage, step: Step): Promise<void> {
   const { call, meanwhile, servedBy = [step.error], msMin = 0, msMax = Number.POSITIVE_INFINITY, probes } = step;
   stage.apply(step);
   await stage.clock.advance(step.waitMs ?? 0);
+  if (step.isNewClient) stage.transport = stage.newTransport();
+  if (step.isFirstClient) stage.transport = stage.firstTransport;
   if (call === undefined) return;
   if (meanwhile !== undefined) stage.clock.schedule(meanwhile.afterMs, () => stage.apply(meanwhile));
   stage.cluster.probeCount = 0;
@@ -159,6 +168,32 @@ test("a caller that aborts each call after a second gets past a frozen node", as
   }
   expect(outcomes[0]).toBe("too slow");
   expect(["b", "c"]).toContain(outcomes.at(-1) as string);
+});
+
+test("a remembered owner gets the token only while the cluster is known to have it", async () => {
+  const stage = new Stage(1);
+  const atOwner = { ...REQUESTS.append, address: "http://b" };
+  await stage.call(REQUESTS.read);
+  expect((await stage.call(atOwner)).outcome).toBe("b");
+  await stage.clock.advance(60_000);
+  stage.apply({ set: { b: "stranger" }, list: ["a", "c"] });
+  for (let count = 0; count < 2; count++) expect((await stage.call(atOwner)).outcome).toBe("a");
+  expect([...stage.cluster.exposedTo]).toEqual([]);
+});
+
+test.each([
+  ["EHOSTUNREACH under Node", { cause: { code: "EHOSTUNREACH", syscall: "connect" } }, "b"],
+  ["ENETUNREACH under Bun", { code: "ENETUNREACH", syscall: "connect" }, "b"],
+  ["the system's timeout of a connect", { cause: { code: "ETIMEDOUT", syscall: "connect" } }, "b"],
+  ["Node's timeout of a connect", { cause: { code: "UND_ERR_CONNECT_TIMEOUT" } }, "b"],
+  ["a failure at each address of a name", { cause: { code: "ETIMEDOUT", errors: [{ code: "ETIMEDOUT", syscall: "connect" }] } }, "b"],
+  ["EHOSTUNREACH on an open connection", { cause: { code: "EHOSTUNREACH", syscall: "read" } }, "unknown_outcome"],
+])("a plain append after %s", async (_name, failure, expected) => {
+  const stage = new Stage(1);
+  await stage.call(REQUESTS.read);
+  stage.cluster.refusal = Object.assign(new TypeError("fetch failed"), failure);
+  stage.apply({ set: { a: "dead", c: "dead" } });
+  expect((await stage.call(REQUESTS.append)).outcome).toBe(expected);
 });
 
 test("links have a given URL that works, and never a learned one", async () => {

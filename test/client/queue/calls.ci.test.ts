@@ -221,6 +221,13 @@ describe("interrupted sends", () => {
   });
 });
 
+test("the children may come from a client whose URLs overlap with the worker's", async () => {
+  await using scene = await CallScene.withParent();
+  const { url } = scene.node;
+  const listed = new PicoClient({ url: [url.replace("127.0.0.1", "localhost"), url] }).queue("children");
+  expect(await scene.deliver((message) => message.callEach("each", listed, jobsOf(1)))).toBe("delayed");
+});
+
 describe("refused calls", () => {
   test("a mistake makes a dead letter, and sends no child", async () => {
     await using scene = await CallScene.withParent({}, { id: "order-7" });

@@ -71,6 +71,8 @@ class FakeNode:
         status, headers = self.rule(request) or (200, {})
         if request.headers.get("pico-nodes", self.version) != self.version:
             headers = {"pico-nodes": " ".join([self.cluster, self.version, "0", *self.listed]), **headers}
+        if "pico-cluster" in request.headers:
+            headers = {"pico-cluster": self.cluster, **headers}
         return status, headers
 
 

@@ -77,7 +77,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   };
   const { clock, observers, startGate, onInvariantBroken } = base;
   const routeOf: RouteLookup = (exchange) => findRoute("durableStreams", exchange, base)?.route;
-  const pipeline = new Pipeline(withNodeList(base, "durableStreams", withHandovers(base, "durableStreams", routeOf, protocol)), {
+  const pipeline = new Pipeline(withNodeList(base, "durableStreams", routeOf, withHandovers(base, "durableStreams", routeOf, protocol)), {
     policy: originPolicyOf(base),
     clock,
     observer: observers?.durableStreams,

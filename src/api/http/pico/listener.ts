@@ -16,7 +16,7 @@ export function createPicoListener(base: ProtocolContext): HttpListener {
   const { log, clock, startGate, onInvariantBroken } = base;
   const protocol = picoProtocol(() => context, log);
   const routeOf: RouteLookup = (exchange) => findRoute("pico", exchange, base)?.route;
-  const pipeline = new Pipeline(withNodeList(base, "pico", withHandovers(base, "pico", routeOf, protocol)), {
+  const pipeline = new Pipeline(withNodeList(base, "pico", routeOf, withHandovers(base, "pico", routeOf, protocol)), {
     policy: originPolicyOf(base),
     clock,
     observer: base.observers?.pico,

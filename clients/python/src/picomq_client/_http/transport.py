@@ -19,6 +19,7 @@ from .error_responses import error_of
 from .messages import Request, Response
 from .nodes.known_lists import known_list_of
 from .nodes.navigator import Navigator
+from .nodes.node_list import CLUSTER_HEADER
 from .retries import Retries, RetryRule, retrying_for
 from .short_timeouts import ShortTimeouts
 from .tls import TlsOptions
@@ -127,7 +128,7 @@ class Transport:
             node = self._navigator.choose()
             url = node + request.path
             try:
-                return self._send_to_node(request, node, url, token)
+                return self._send_to_node(request, node, url, token, is_redirected=False)
             except Aborted:
                 self._navigator.note_cancel(node)
                 raise
@@ -139,13 +140,15 @@ class Transport:
 
     def _send_to_owner(self, request: Request, url: str, token: str | None) -> Response:
         """After a failure, the retry asks the current node again, which knows the next owner."""
+        node = server_url_of(url, request.path)
         try:
-            return self._send_to_node(request, server_url_of(url, request.path), url, token)
+            return self._send_to_node(request, node, url, token, is_redirected=True)
         except ConnectionFailure as failure:
+            self._navigator.note_failure(node)
             raise _error_of_failure(request, url, failure, self._tls) from None
 
-    def _send_to_node(self, request: Request, node: str, url: str, token: str | None) -> Response:
-        headers = {**request.headers, **self._navigator.headers_for(node)}
+    def _send_to_node(self, request: Request, node: str, url: str, token: str | None, *, is_redirected: bool) -> Response:
+        headers = {**request.headers, **self._navigator.headers_for(node, is_redirected=is_redirected)}
         if token is not None:
             headers["authorization"] = f"Bearer {token}"
         attempt = Attempt()
@@ -154,7 +157,9 @@ class Transport:
             response = self._send(request, url, headers, attempt)
         finally:
             self._navigator.end(watched)
-        self._navigator.note_response(node, response.status, response.headers)
+        named_cluster = headers.get(CLUSTER_HEADER)
+        if not self._navigator.accept_response(node, response.status, response.headers, named_cluster=named_cluster, is_current=not is_redirected):
+            raise ConnectionFailure(ConnectionAbortedError("another server has taken the node's address"), was_sent=True)
         return response
 
     def _current_token(self, request: Request) -> str | None:

@@ -31,6 +31,11 @@ def checked_urls(url: str | Sequence[str]) -> tuple[str, ...]:
     return urls
 
 
+def have_common_url(first: str, second: str) -> bool:
+    """Takes two checked lists with commas between their URLs. Each names one cluster, so both name the same if they overlap."""
+    return not set(map(normalized, URL_SEPARATOR.split(first))).isdisjoint(map(normalized, URL_SEPARATOR.split(second)))
+
+
 def checked_url(url: str) -> str:
     if not isinstance(url, str):
         raise TypeError(f"the server's URL is {url!r}; {EXPECTED_URL}")

@@ -20,6 +20,8 @@ PROBE_SECONDS = 2.0
 STAGGER_SECONDS = 0.05
 #: A gateway sends these in place of a node that does not respond.
 GATEWAY_STATUSES = (502, 504)
+#: A node responds to a probe with one of these.
+NODE_STATUSES = (200, 503)
 
 #: `silent`: it does not respond. `foreign`: it does not name the client's cluster. `unfit`: it responds, but is starting or
 #: stopping, or has lost the database.
@@ -41,6 +43,10 @@ class Probe:
     def is_ready(self) -> bool:
         return self.status is not None and self.status < 500 and not self.is_isolated
 
+    @property
+    def may_be_old_node(self) -> bool:
+        return self.cluster is None and self.status in NODE_STATUSES
+
 
 @dataclass(frozen=True)
 class Verdict:
@@ -48,6 +54,22 @@ class Verdict:
     health: Health
     #: The node to use in its place, or None if it is fit, or if no other is better.
     replacement: str | None = None
+    #: The replacement is a given URL that has not shown the client's cluster.
+    is_unproven: bool = False
+
+
+@dataclass(frozen=True)
+class Trust:
+    """What a client accepts as a node of its cluster."""
+
+    #: The URLs that the program has named.
+    given: Collection[str]
+    #: None without a list.
+    cluster: str | None
+    #: Until a client has been served, a given URL may lead it to any cluster.
+    is_served: bool
+    #: The client has gone back to a given URL that has not yet shown the cluster.
+    has_returned: bool
 
 
 def send_probe(connections: Connections, url: str) -> Probe:
@@ -61,25 +83,27 @@ def send_probe(connections: Connections, url: str) -> Probe:
 
 
 class Check:
-    """One check of the node at `suspect`. `given` has the URLs that the program has named, and `cluster` is None without a list."""
+    """One check of the node at `suspect`."""
 
-    def __init__(
-        self, probe: Callable[[str], Probe], suspect: str, given: Collection[str], cluster: str | None, *, is_current: bool
-    ) -> None:
+    def __init__(self, probe: Callable[[str], Probe], suspect: str, trust: Trust, *, is_current: bool) -> None:
         self._probe = probe
         self._suspect = suspect
-        self._given = given
-        self._cluster = cluster
+        self._trust = trust
         self._is_current = is_current
 
     def run(self, others: Sequence[str]) -> Verdict:
         """Returns as soon as it has found a fit node of the cluster. The others are probed in their order."""
-        health = self._health_of(next(self._probe_each([self._suspect]), Probe(self._suspect)))
-        if health == "fit":
-            return Verdict(health)
+        health = self.probe_suspect()
+        # The suspect gets a second chance, in case this process or its network has stalled.
+        return Verdict(health) if health == "fit" else self.find_best(others, health)
+
+    def probe_suspect(self) -> Health:
+        return self._health_of(next(self._probe_each([self._suspect]), Probe(self._suspect)))
+
+    def find_best(self, others: Sequence[str], health: Health = "silent") -> Verdict:
+        """The suspect has a head start. `health` counts unless it responds in time."""
         unfit: list[str] = []
-        given_of_other_clusters: list[str] = []
-        # The suspect gets a second chance and a head start, in case this process or its network has stalled.
+        unproven: list[str] = []
         for probe in self._probe_each([self._suspect, *others]):
             probed_health = self._health_of(probe)
             if probe.url == self._suspect:
@@ -90,22 +114,30 @@ class Check:
                 return Verdict(health, probe.url)
             elif probed_health == "unfit":
                 unfit.append(probe.url)
-            elif probed_health == "foreign" and probe.url in self._given and probe.is_ready:
-                given_of_other_clusters.append(probe.url)
-        # An unfit node still serves what needs no database. Failing that, a given URL counts whichever cluster it now leads to.
-        fallbacks = [] if health == "unfit" else [*unfit, *given_of_other_clusters]
-        return Verdict(health, fallbacks[0] if fallbacks else None)
+            elif probed_health == "foreign" and self._is_last_resort(probe):
+                unproven.append(probe.url)
+        # An unfit node still serves what needs no database.
+        fallbacks = [] if health == "unfit" else [*unfit, *unproven]
+        return Verdict(health, fallbacks[0], is_unproven=not unfit) if fallbacks else Verdict(health)
+
+    def _is_last_resort(self, probe: Probe) -> bool:
+        """A gateway at a given URL may respond to probes itself, and so show no cluster."""
+        return probe.url in self._trust.given and probe.is_ready and (probe.cluster is None or not self._trust.is_served)
 
     def _health_of(self, probe: Probe) -> Health:
         if probe.status is None or probe.status in GATEWAY_STATUSES:
             return "silent"
-        if self._cluster is not None and probe.cluster != self._cluster and not self._needs_no_proof(probe):
+        if self._trust.cluster is not None and probe.cluster != self._trust.cluster and not self._needs_no_proof(probe):
             return "foreign"
         return "fit" if probe.is_ready else "unfit"
 
     def _needs_no_proof(self, probe: Probe) -> bool:
         """A given URL that is in use is trusted as it is. A redirect may have led to a node of 0.11.0, which names no cluster."""
-        return probe.url == self._suspect and (probe.url in self._given or (probe.cluster is None and not self._is_current))
+        if probe.url != self._suspect:
+            return False
+        if probe.url in self._trust.given:
+            return not self._trust.has_returned
+        return probe.may_be_old_node and not self._is_current
 
     def _probe_each(self, urls: Sequence[str]) -> Iterator[Probe]:
         """Yields the results as they arrive. It does not wait for one beyond the timeout, which a name's lookup may exceed."""

@@ -1,6 +1,6 @@
-"""The latest list of nodes for each server that this process has reached.
+"""The latest list of nodes for each server that this process has reached, and the node that has responded last.
 
-Clients with the same URLs share a list, so one that is first used after its node has died finds the others too. For the same reason,
+Clients with the same URLs share them, so one that is first used after its node was lost begins at another. For the same reason,
 a worker's command passes its lists to the processes that it starts.
 """
 
@@ -24,6 +24,8 @@ SERVERS_MAX = 100
 @dataclass
 class KnownList:
     latest: NodeList | None = None
+    #: The URL of a client's current node, and the monotonic time of its latest response.
+    last_used: tuple[str, float] | None = None
 
 
 _by_server: dict[str, KnownList] = {}

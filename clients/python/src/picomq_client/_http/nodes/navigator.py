@@ -1,13 +1,14 @@
 """Decides to which node a client sends its requests. The TypeScript client has the same rules, with the same numbers.
 
-- The client starts at a random one of its URLs, and stays at its *current node* for as long as that works.
+- The client starts where another with the same URLs was served last, or else at a random one of them. It stays at its *current node* for
+  as long as that works.
 - Responses name the cluster's nodes whenever the client's list is outdated.
 - A failure at the current node starts a check of it, and so does a long silence of any node that has open requests. If the check finds a
   better node, that becomes the current one, and requests to a node that has gone silent are given up.
 - With one URL and no list, there are no checks, and no threads.
 
 Invariants:
-- A request to an address that the program has not given names the cluster, so that no other cluster serves it.
+- A request that has failed over names the cluster, so that no other cluster serves it. Its response must show the same.
 - A request that must not arrive late is given up only when its node has been silent for long enough to be fenced.
 """
 
@@ -27,9 +28,9 @@ from ..._log import log
 from ..connections import Attempt, Connections
 from ..retries import system_random
 from ..urls import normalized
-from .checks import PROBE_SECONDS, Check, Health, Verdict, send_probe, start_thread
+from .checks import PROBE_SECONDS, Check, Health, Trust, Verdict, send_probe, start_thread
 from .known_lists import KnownList
-from .node_list import CLUSTER_HEADER, NO_NODES, NODES_HEADER, parse_node_list
+from .node_list import CLUSTER_HEADER, NO_NODES, NODES_HEADER, NodeList, parse_node_list
 from .watch import OpenRequest, watch
 
 #: A node with open requests is checked after a silence of this long, or of a second less than the cluster's failover timeout.
@@ -78,12 +79,20 @@ class Navigator:
         self._requires_tls = self.current.startswith("https:")
         #: Of several URLs, the first choice may be down.
         self._is_untried = len(self._given) > 1
+        self._has_started = False
+        #: Once a node has responded, the client belongs to that node's cluster.
+        self._is_served = False
+        #: The client has gone back to a given URL that has not yet shown the cluster.
+        self._has_returned = False
         self._known = known
+        self._own_list: NodeList | None = None
         self._connections = connections
         self._state = PerProcess(_ProcessState)
 
     def choose(self) -> str:
         """Returns the URL for a new request, after a check if there is any doubt about it."""
+        if not self._has_started:
+            self._start()
         url = self.current
         is_in_doubt = self._is_untried if url in self._given else time.monotonic() - self._address(url).heard_at >= TRUST_SECONDS
         if is_in_doubt:
@@ -91,13 +100,14 @@ class Navigator:
             self._is_untried = False
         return self.current
 
-    def headers_for(self, url: str) -> dict[str, str]:
+    def headers_for(self, url: str, *, is_redirected: bool) -> dict[str, str]:
         if not self._learns_nodes:
             return {}
-        nodes = self._known.latest
+        nodes = self._nodes()
         if nodes is None:
-            return {NODES_HEADER: NO_NODES}
-        if url in self._given:
+            # A node redirects a wait to itself to deliver its list. If a gateway has dropped that list, asking again would never end.
+            return {} if is_redirected else {NODES_HEADER: NO_NODES}
+        if self._expected_cluster(url) is None:
             return {NODES_HEADER: nodes.version}
         return {NODES_HEADER: nodes.version, CLUSTER_HEADER: nodes.cluster}
 
@@ -113,19 +123,24 @@ class Navigator:
         if request is not None:
             watch.get().remove(request)
 
-    def note_response(self, url: str, status: int, headers: Mapping[str, str]) -> None:
-        if NODES_HEADER in headers and self._learns_nodes:
-            self._known.latest = parse_node_list(headers[NODES_HEADER], requires_tls=self._requires_tls) or self._known.latest
-        if not self._has_alternatives():
-            return
-        address = self._address(url)
-        now = time.monotonic()
-        if headers.get("pico-subcode") == "wrong_cluster":
-            address.heard_at = -math.inf
+    def accept_response(self, url: str, status: int, headers: Mapping[str, str], *, named_cluster: str | None, is_current: bool) -> bool:
+        """Returns False if another server has taken the address. The last two arguments describe the request as it was sent."""
+        shown_cluster = headers[CLUSTER_HEADER].partition(" ")[0] if CLUSTER_HEADER in headers else None
+        is_in_doubt = named_cluster not in (None, shown_cluster) and (shown_cluster is not None or url not in self._given)
+        if is_in_doubt:
+            self._address(url).heard_at = -math.inf
         else:
-            address.heard_at = now
-        if status in UNAVAILABLE_STATUSES and now - address.checked_at >= CHECK_INTERVAL_SECONDS:
-            self.note_failure(url)
+            self._learn(url, headers)
+            if url == self.current and shown_cluster is not None:
+                self._has_returned = False
+        if status in UNAVAILABLE_STATUSES:
+            if time.monotonic() - self._address(url).checked_at >= CHECK_INTERVAL_SECONDS:
+                self.note_failure(url)
+            return True
+        # A redirect may have led to a node of 0.11.0, which never shows its cluster.
+        if not is_in_doubt or (not is_current and status < 400):
+            return True
+        return self._new_check(url, is_current=is_current).probe_suspect() in ("fit", "unfit")
 
     def note_failure(self, url: str) -> None:
         """Checks the node if it is the current one, and waits briefly for the result."""
@@ -138,8 +153,41 @@ class Navigator:
         if url == self.current and self._has_alternatives() and time.monotonic() - self._address(url).heard_at >= self._quiet_seconds():
             self._start_check(url)
 
+    def _start(self) -> None:
+        if self._known.last_used is not None:
+            url, heard_at = self._known.last_used
+            self._address(url).heard_at = heard_at
+            self._is_untried = self._is_untried and time.monotonic() - heard_at >= TRUST_SECONDS
+            self.current = url
+        self._has_started = True
+
+    def _nodes(self) -> NodeList | None:
+        """Returns the latest list of the process, unless another client has found another cluster at the same URLs."""
+        latest = self._known.latest
+        own = self._own_list
+        if latest is not None and (own is None or own.cluster == latest.cluster):
+            self._own_list = latest
+        return self._own_list
+
+    def _expected_cluster(self, url: str) -> str | None:
+        """Returns None if any cluster may serve a request at this URL."""
+        nodes = self._nodes()
+        return None if nodes is None or (url in self._given and not self._has_returned) else nodes.cluster
+
+    def _learn(self, url: str, headers: Mapping[str, str]) -> None:
+        self._is_served = True
+        if NODES_HEADER in headers and self._learns_nodes:
+            nodes = parse_node_list(headers[NODES_HEADER], requires_tls=self._requires_tls)
+            if nodes is not None:
+                self._known.latest = self._own_list = nodes
+        now = time.monotonic()
+        if url == self.current and self._nodes() is self._known.latest:
+            self._known.last_used = (url, now)
+        if self._has_alternatives():
+            self._address(url).heard_at = now
+
     def _has_alternatives(self) -> bool:
-        nodes = self._known.latest
+        nodes = self._nodes()
         return len(self._given) > 1 or (nodes is not None and len(nodes.urls) > 0) or self.current not in self._given
 
     def _address(self, url: str) -> _Address:
@@ -152,7 +200,7 @@ class Navigator:
         return addresses.setdefault(url, _Address())
 
     def _quiet_seconds(self) -> float:
-        nodes = self._known.latest
+        nodes = self._nodes()
         return max(QUIET_SECONDS_MIN, 0 if nodes is None else nodes.failover_ms / 1000 - FAILOVER_LEAD_SECONDS)
 
     def _inspect(self, request: OpenRequest) -> None:
@@ -175,19 +223,23 @@ class Navigator:
                 self._end_check(url, check)
         return check
 
-    def _run_check(self, url: str, check: _RunningCheck) -> None:
-        nodes = self._known.latest
+    def _new_check(self, url: str, *, is_current: bool) -> Check:
+        nodes = self._nodes()
+        trust = Trust(self._given, None if nodes is None else nodes.cluster, self._is_served, self._has_returned)
+        return Check(partial(send_probe, self._connections.get()), url, trust, is_current=is_current)
+
+    def _run_check(self, url: str, running: _RunningCheck) -> None:
+        nodes = self._nodes()
         candidates = list(self._given.union(() if nodes is None else nodes.urls) - {url})
         system_random.shuffle(candidates)
         try:
-            probe = partial(send_probe, self._connections.get())
-            cluster = None if nodes is None else nodes.cluster
-            verdict = Check(probe, url, self._given, cluster, is_current=url == self.current).run(candidates)
-            self._apply(url, verdict)
+            check = self._new_check(url, is_current=url == self.current)
+            # A client that is starting has no reason to wait for this node rather than another.
+            self._apply(url, check.find_best(candidates) if self._is_untried else check.run(candidates))
         except RuntimeError as error:
             log.debug("failed to check the node at %s: %s", url, error)
         finally:
-            self._end_check(url, check)
+            self._end_check(url, running)
 
     def _apply(self, url: str, verdict: Verdict) -> None:
         now = time.monotonic()
@@ -195,11 +247,13 @@ class Navigator:
             self._address(url).heard_at = now
         elif verdict.replacement is None and self.current == url and url not in self._given:
             # While nothing responds, the client does not wait at an address that another cluster may get.
+            self._has_returned = self._is_served
             self.current = system_random.choice(list(self._given))
         if verdict.replacement is None:
             return
         self._address(verdict.replacement).heard_at = now
         if self.current == url:
+            self._has_returned = self._is_served and verdict.is_unproven
             self.current = verdict.replacement
             log.info("the node at %s is not available, so requests now go to %s", url, verdict.replacement)
         for request in watch.get().open_requests():

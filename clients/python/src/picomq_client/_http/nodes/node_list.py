@@ -10,7 +10,7 @@ from ..urls import checked_url, normalized
 
 #: In a request, the version of the client's list. In a response, a newer list.
 NODES_HEADER = "pico-nodes"
-#: In a request, the only cluster that may serve it. In the response to a probe, the cluster of the node.
+#: In a request, the only cluster that may serve it. In the response to such a request or to a probe, the cluster of the node.
 CLUSTER_HEADER = "pico-cluster"
 #: The version that a client without a list sends.
 NO_NODES = "none"

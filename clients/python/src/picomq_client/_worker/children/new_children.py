@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from ..._http.urls import have_common_url
 from ..._new_jobs import NewJob, job_body, job_headers, with_options
 from ..._new_records import checked_items, encode_record, header_list
 from ..._queue.base import QueueBase
@@ -84,7 +85,7 @@ def encode_children(
     if not isinstance(queue, QueueBase):
         raise mistake_in_call(name, f"has a value of type {type(queue).__name__} in place of a queue; pass client.queue(name)")
     # The worker's server looks for the children by their queue's name. It would report them as lost, and could not cancel them.
-    if queue._transport.url != parent.url:
+    if not have_common_url(queue._transport.url, parent.url):
         problem = f"has a queue at {queue._transport.url}, but its job is at {parent.url}"
         remedy = "get both queues from one client, even if both URLs lead to the same server or cluster, and then redrive the job"
         raise mistake_in_call(name, f"{problem}; {remedy}")
