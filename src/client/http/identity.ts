@@ -3,9 +3,7 @@ import { isObject } from "../../lib/encoding/json-value.ts";
 import { malformed } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
 import { parseJson } from "../core/values.ts";
-import type { Transport } from "./transport.ts";
-
-export const IDENTITY_PATH = "/_sys/identity";
+import { IDENTITY_PATH, type Transport } from "./transport.ts";
 
 /** The holder of the client's token. If the server runs without auth, every member is null. */
 export interface Identity {

@@ -25,13 +25,15 @@ import { KnownNodes } from "../nodes/known-nodes.ts";
 import { isDowngrade, parseServerUrl, parseServerUrls, prefixOf } from "../nodes/server-urls.ts";
 import { describeFailure, isNeverSent } from "./fetch-failure.ts";
 import { FirstContact } from "./first-contact.ts";
-import { IDENTITY_PATH } from "./identity.ts";
 import { waitingForLimits } from "./limit-wait.ts";
 import { withPriority } from "./priority-fetch.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
 import { isHarmlessIfLate, pollMsOf, ShortTimeouts } from "./short-timeouts.ts";
 import { TokenSource } from "./token-source.ts";
 import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secrets.ts";
+
+/** Any token may read it. */
+export const IDENTITY_PATH = "/_sys/identity";
 
 /** Maximum number of `307` and `308` redirects per request. */
 const CLIENT_HOPS_MAX = 5;

@@ -58,7 +58,7 @@ export interface CreateOptions extends CallOptions, FilesCreateOptions, Partial<
   readonly expiresAt?: Date;
   /** Trims records that are older than this many milliseconds. @default no limit */
   readonly retentionMs?: number;
-  /** Trims all but the newest records that hold this many bytes. @default no limit */
+  /** Trims all but the newest records that hold this many bytes, in each segment if it is a topic. @default no limit */
   readonly retentionBytes?: number;
   /** Keeps only the latest record of each key. Every record then needs a key. @default false */
   readonly compact?: boolean;

@@ -158,7 +158,9 @@ class Transport:
         finally:
             self._navigator.end(watched)
         named_cluster = headers.get(CLUSTER_HEADER)
-        if not self._navigator.accept_response(node, response.status, response.headers, named_cluster=named_cluster, is_current=not is_redirected):
+        if not self._navigator.accept_response(
+            node, response.status, response.headers, named_cluster=named_cluster, is_current=not is_redirected
+        ):
             raise ConnectionFailure(ConnectionAbortedError("another server has taken the node's address"), was_sent=True)
         return response
 
