@@ -81,7 +81,7 @@ export interface Declaration {
 /** The part of a declaration that a client needs. */
 export type TypeDeclaration = Pick<Declaration, "section" | "key" | "type" | "default" | "header">;
 
-interface SettingNames {
+export interface SettingNames {
   /** The JSON field, which is also the client's option. */
   readonly name: string;
   readonly section: string;
