@@ -45,13 +45,13 @@ export function parseTokenId(given: RawValue): string {
 }
 
 /**
- * A profile's token belongs to the profile's endpoints, if it has any. A list names the nodes of one cluster, so one of those in it is
- * enough. The admin listener has another port, and is often reached through a tunnel, so it may be anywhere on the same host or on this machine.
+ * A profile's token belongs to the profile's endpoints, if it has any. The admin listener has another port, and is often reached
+ * through a tunnel, so it may be anywhere on the same host or on this machine.
  */
 export function isProfileTarget({ endpoint: own }: Profile, { listener, endpoint }: Target): boolean {
   if (own === null) return true;
   const homes = parseServerUrls(own);
-  if (listener === "stream") return parseServerUrls(endpoint).some((url) => homes.includes(url));
+  if (listener === "stream") return parseServerUrls(endpoint).every((url) => homes.includes(url));
   const target = new URL(endpoint);
   const isOnHost = (home: string): boolean => new URL(home).hostname === target.hostname && !isDowngrade(home, target);
   return isLoopback(target.hostname.replace(/^\[|\]$/g, "")) || homes.some(isOnHost);

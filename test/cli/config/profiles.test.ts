@@ -138,8 +138,6 @@ test("a flag overrides its variable, which overrides the profile, and a stored t
 
 test.each([
   ["stream", "https://PICO.test:443/", true],
-  ["stream", "https://second.test,https://pico.test", true],
-  ["stream", "https://second.test,https://third.test", false],
   ["stream", "https://pico.test:4438", false],
   ["stream", "http://pico.test", false],
   ["stream", "http://127.0.0.1:4437", false],
@@ -216,8 +214,7 @@ test("a token in the wrong place, or in the environment, is never printed", asyn
 test.each([
   ["stream", "https://b.test/", true],
   ["stream", "https://b.test,https://a.test", true],
-  ["stream", "https://a.test,https://c.test", true],
-  ["stream", "https://c.test,https://d.test", false],
+  ["stream", "https://a.test,https://c.test", false],
   ["admin", "https://b.test:9090", true],
   ["admin", "https://c.test:9090", false],
 ] as const)("the token of a profile with two endpoints goes to the %s listener at %s: %p", (listener, endpoint, expected) => {
