@@ -623,8 +623,14 @@ tests:
   - name: a column loses values while both nodes restart, and is then widened
     interval: 1m
     input_series:
-      - { series: 'pico_column_misfits{job="picomq", instance="a", stream="/orders", column="price"}', values: 1200x10 stale _ 1200x10 stale }
-      - { series: 'pico_column_misfits{job="picomq", instance="b", stream="/orders", column="price"}', values: 1200x10 stale _ 1200x10 stale }
+      - {
+          series: 'pico_column_misfits{job="picomq", instance="a", stream="/orders", column="price"}',
+          values: 1200x10 stale _ 1200x10 stale,
+        }
+      - {
+          series: 'pico_column_misfits{job="picomq", instance="b", stream="/orders", column="price"}',
+          values: 1200x10 stale _ 1200x10 stale,
+        }
     promql_expr_test:
       - expr: count by (alertname, stream, column) (ALERTS{alertstate="firing", alertname="PicoColumnLosesValues"})
         eval_time: 12m

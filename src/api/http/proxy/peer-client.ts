@@ -132,7 +132,11 @@ function readWhole(response: IncomingMessage): Promise<Uint8Array> {
 
 function toError(nodeId: number, status: number, body: Uint8Array): PicoError {
   const owner = `node ${nodeId}`;
-  if (status === 413) return new PicoError("payload_too_large", `${owner} has a lower --max-request-size; send less at a time, or upload a large body as a payload`);
+  if (status === 413)
+    return new PicoError(
+      "payload_too_large",
+      `${owner} has a lower --max-request-size; send less at a time, or upload a large body as a payload`,
+    );
   // A gateway may send its own 503 after it has delivered the message.
   if (status === 503 && errorCodeOf(body) === "unavailable") return unavailable(`${owner} cannot serve requests now`);
   if (status < 500) return unavailable(`${owner} rejected this node's request with status ${status}; check its advertised address`);
