@@ -16,7 +16,8 @@ export async function awaitOutcome(clock: Clock, proposal: Proposal, name: strin
   proposal.outcome.then(resolve, reject);
   const outcome = await promise.finally(() => timer.cancel());
   if (outcome !== null) return outcome;
-  if (proposal.withdraw()) throw unavailable(`stream ${name} is waiting for the database; nothing was changed`);
+  // Only the client can say that nothing was changed, because an earlier attempt of the same call may have taken effect.
+  if (proposal.withdraw()) throw unavailable(`stream ${name} is waiting for the database`);
   throw new PicoError("unknown_outcome", `stream ${name} is waiting for the database; the change may or may not take effect`, {
     name,
   });
