@@ -8,7 +8,7 @@ import pytest
 
 from picomq_client import Client, PicoError, StreamSettingsInput
 from picomq_client._topic.settings import SETTINGS, CreateSettings
-from support.proxy import LOSE_RESPONSE, first
+from support.proxy import LOSE_RESPONSE, first, respond
 from support.typescript import run_typescript
 
 
@@ -106,3 +106,34 @@ def test_mistakes_are_rejected_with_a_remedy(topic):
         topic.update_settings(retention_ms=5)
     with pytest.raises(PicoError, match="max_segments"):
         topic.update_settings(max_segments=100_000)
+
+
+def test_a_compacted_topic_takes_a_tombstone_and_rejects_none(pico, name):
+    topic = pico.topic(name)
+    topic.create(partitions=1, compact=True)
+    with pytest.raises(ValueError, match="append_tombstone"):
+        topic.append(None, key="a")
+    with pytest.raises(ValueError, match="append_tombstone"):
+        topic.append_many([1, None], key="a")
+    topic.append("null", key="a")
+    topic.append_tombstone("b")
+    asyncio.run(topic.append_tombstone_async("c"))
+    assert [(record.key, record.body) for record in topic.read()] == [("a", b"null"), ("b", None), ("c", None)]
+
+
+def test_another_stream_stores_none_as_null_and_is_checked_once(start_proxy, name):
+    proxy = start_proxy()
+    stream = Client(proxy.url).stream(name)
+    stream.append(None, key="a", create=True)
+    request_count = len(proxy.requests)
+    for _ in range(3):
+        stream.append(None, key="a")
+    assert [request.method for request in proxy.requests[request_count:]] == ["GET", "POST", "POST", "POST"]
+    assert [record.body for record in stream.read()] == [b"null"] * 4
+
+
+def test_a_token_that_cannot_get_the_settings_stores_none_with_a_warning(pico, start_proxy, name, caplog):
+    proxy = start_proxy(first(1, respond(403), lambda request: request.method == "GET"))
+    Client(proxy.url).stream(name).append(None, key="a", create=True)
+    assert "append_tombstone" in caplog.text
+    assert [record.body for record in pico.stream(name).read()] == [b"null"]

@@ -23,7 +23,7 @@ EVENT_TIME_MARK = -2
 
 
 def encode_record(
-    body: bytes, key: str | bytes | None, headers: Sequence[tuple[str, str | bytes | None]], event_time_ms: int | None = None
+    body: bytes | None, key: str | bytes | None, headers: Sequence[tuple[str, str | bytes | None]], event_time_ms: int | None = None
 ) -> bytes:
     parts = [] if event_time_ms is None else [struct.pack(">iq", EVENT_TIME_MARK, event_time_ms)]
     parts += [_encode_field("the key", resolve_text(key)), struct.pack(">I", len(headers))]
