@@ -94,9 +94,20 @@ def test_a_write_that_was_never_sent_goes_to_another_node_at_once_and_the_client
         ("ours", "Bearer secret")
     ]
     assert not any("authorization" in probe.headers for probe in second.probes)
-    assert transport.url_for_links == first.url
     first.start()
     assert node_of(transport) == second.url
+
+
+@pytest.mark.parametrize("was_listed", [True, False])
+def test_links_name_the_node_that_works_unless_the_cluster_has_never_named_the_given_url(start_nodes, was_listed):
+    first, second = start_nodes(2)
+    first.listed = [first.url, second.url] if was_listed else [second.url]
+    transport = connect(first)
+    first.kill()
+    second.version = "v2"
+    second.listed = [second.url]
+    assert node_of(transport) == second.url
+    assert transport.url_for_links == (second.url if was_listed else first.url)
 
 
 def test_a_write_whose_outcome_is_unknown_is_not_sent_again(start_nodes):

@@ -16,7 +16,7 @@ from picomq_client import Client, PicoError
 from picomq_client._concurrency.per_process import PerProcess
 from support.certificates import Authority, server_context
 from support.node import ROOT
-from support.proxy import respond
+from support.proxy import PASS, respond
 from support.servers import ForwardProxy, gateway_to, serving
 
 
@@ -110,6 +110,23 @@ def test_the_target_of_a_redirect_shares_the_certificates(gateway, start_proxy, 
     assert len(loads) == 1
 
 
+def test_a_member_outlasts_a_node_with_a_wrong_certificate(node, pico, name, authority, start_proxy):
+    pico.stream(name).append("a", create=True)
+    misdirected = []
+
+    def redirect_first_read(request):
+        if request.method != "GET" or misdirected:
+            return PASS
+        misdirected.append(request)
+        return respond(307, location=wrong.url + request.path)
+
+    with serving(gateway_to(node.port), authority.issue("DNS:another-host")) as wrong:
+        group = Client(start_proxy(redirect_first_read).url, ca_file=authority.file).group(name)
+        with group.consume(name, follow=False) as consumer:
+            assert [record.text for record in consumer] == ["a"]
+    assert len(misdirected) == 1
+
+
 @pytest.mark.parametrize("is_tunnel", [True, False])
 def test_an_https_proxy_shares_the_certificates(node, gateway, trust, loads, is_tunnel):
     with serving(ForwardProxy, gateway.context) as proxy:
@@ -126,7 +143,7 @@ def test_a_client_that_has_used_tls_can_be_sent_to_another_process(gateway, auth
 
 
 def test_a_client_follows_the_rotation_of_its_authority(gateway, authority, other_authority, trust, loads):
-    client = Client(gateway.url, **trust)
+    client = Client(gateway.url, retry_for=0, **trust)
     assert connects(client)
     gateway.context = other_authority.issue()
     with pytest.raises(PicoError, match="certificate verify failed"):
@@ -139,7 +156,7 @@ def test_a_client_follows_the_rotation_of_its_authority(gateway, authority, othe
 
 
 def test_an_authority_that_is_removed_from_the_file_is_no_longer_trusted(gateway, authority, other_authority):
-    client = Client(gateway.url, ca_file=authority.file)
+    client = Client(gateway.url, ca_file=authority.file, retry_for=0)
     assert connects(client)
     other_authority.file.replace(authority.file)
     with pytest.raises(PicoError, match="certificate verify failed"):

@@ -196,9 +196,9 @@ export class Transport {
     return this.#nodes.current;
   }
 
-  /** The URL for links that others follow. It is never a learned one, which they may be unable to reach. */
+  /** The URL for links that others follow. Read it after a request, which may have found another node. */
   get linkBase(): string {
-    return this.#nodes.bestGiven;
+    return this.#nodes.linkBase;
   }
 
   /** The origin of `address`, which errors give as their `address`. */

@@ -58,6 +58,8 @@ export class KnownNodes {
   /** The key in `#lastUses`. */
   readonly #key: string;
   #list: NodeList | null = null;
+  /** The given URLs that any list so far has named. A node that has died is no longer in the latest. */
+  readonly #onceListed = new Set<string>();
   /** Once a node has responded, the client belongs to that node's cluster. */
   #isServed = false;
   /** The client has gone back to a given URL that has not yet shown the cluster. */
@@ -86,9 +88,11 @@ export class KnownNodes {
     return this.#current;
   }
 
-  /** The given URL that is most likely to work. */
-  get bestGiven(): string {
-    return this.#given.includes(this.current) ? this.current : this.#given[0];
+  /** A given URL that the cluster has never named may be a balancer's, and the only one that a web page can reach. */
+  get linkBase(): string {
+    const { current } = this;
+    if (this.#given.includes(current)) return current;
+    return this.#given.find((address) => !this.#onceListed.has(address)) ?? current;
   }
 
   /** True if the client would wait for its first response without knowing another node. */
@@ -142,7 +146,7 @@ export class KnownNodes {
     this.#heardMs.set(address, heardMs);
     if (address === this.current) {
       if (shown !== undefined) this.#hasReturned = false;
-      this.#lastUses.set(this.#key, { address, list: this.#list, heardMs, clock: this.#seams.clock });
+      this.#lastUses.set(this.#key, { address, list: this.#list, onceListed: this.#onceListed, heardMs, clock: this.#seams.clock });
     }
     return true;
   }
@@ -206,6 +210,7 @@ export class KnownNodes {
     const last = this.#lastUses.get(this.#key);
     if (last?.clock !== this.#seams.clock) return undefined;
     if (last.list !== null) this.#adopt(last.list);
+    for (const address of last.onceListed) this.#onceListed.add(address);
     this.#heardMs.set(last.address, last.heardMs);
     return last.address;
   }
@@ -215,6 +220,7 @@ export class KnownNodes {
       const url = parseServerUrl(text);
       return url === null || isDowngrade(this.#given[0], url) ? [] : baseOf(url);
     });
+    for (const address of this.#given) if (listed.includes(address)) this.#onceListed.add(address);
     this.#list = list;
     this.#version = list.version;
     this.#addresses = [...new Set([...this.#given, ...listed])];

@@ -196,17 +196,17 @@ test.each([
   expect((await stage.call(REQUESTS.append)).outcome).toBe(expected);
 });
 
-test("links have a given URL that works, and never a learned one", async () => {
-  for (const [url, expected] of [
-    [["a", "b"], "http://b"],
-    [["a"], "http://a"],
-  ] as const) {
-    const stage = new Stage(1, url);
-    await stage.call(REQUESTS.read);
-    stage.apply({ set: { a: "dead", c: "dead" } });
-    await stage.call(REQUESTS.read);
-    expect([stage.transport.address, stage.transport.linkBase]).toEqual(["http://b", expected]);
-  }
+test.each([
+  { url: ["a", "b"], listed: ["a", "b"], expected: "http://b" },
+  { url: ["a"], listed: ["a", "b"], expected: "http://b" },
+  { url: ["a"], listed: ["b", "c"], expected: "http://a" },
+])("links name the node that works, unless the cluster has never named the given URL: %j", async ({ url, listed, expected }) => {
+  const stage = new Stage(1, url);
+  stage.apply({ list: listed });
+  await stage.call(REQUESTS.read);
+  stage.apply({ set: { a: "dead", c: "dead" }, list: ["b"] });
+  await stage.call(REQUESTS.read);
+  expect([stage.transport.address, stage.transport.linkBase]).toEqual(["http://b", expected]);
 });
 
 test("the URLs may be separated by commas, and must have the same scheme and path", () => {

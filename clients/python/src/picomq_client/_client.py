@@ -141,7 +141,8 @@ class Client:
 
         Args:
             ttl: How long the URL is valid, a day at most.
-            public_url: The server's URL as the page reaches it, if that is not the client's.
+            public_url: The server's URL as the page reaches it. The default is the client's, or another node if that was a node's and
+                has failed.
         """
         return sign_event_stream_url(self._transport, name, ttl, public_url)
 

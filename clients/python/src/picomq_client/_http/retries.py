@@ -57,10 +57,10 @@ class Retries:
     def __init__(self, url: str) -> None:
         self._url = url
         self._warned_at: float | None = None
-        self._has_had_response = False
+        self.has_had_response = False
 
     def note_response(self) -> None:
-        self._has_had_response = True
+        self.has_had_response = True
 
     def repeat(self, attempt: Callable[[], T], rule: RetryRule) -> T:
         """Returns what `attempt` returns. Raises its last error once the rule says so, with the outcome of all attempts."""
@@ -80,7 +80,7 @@ class Retries:
                 if not rule(error, now - first_failure_at, next_pause):
                     error.outcome_unknown = may_have_taken_effect
                     raise
-                is_first_contact = error.code == "transport" and not self._has_had_response
+                is_first_contact = error.code == "transport" and not self.has_had_response
                 if is_first_contact or now + next_pause - first_failure_at >= QUIET_SECONDS:
                     self._warn(error, now, is_first_contact=is_first_contact)
             pause(next_pause)

@@ -68,8 +68,11 @@ class Transport:
 
     @property
     def url_for_links(self) -> str:
-        """It is always one that the program has given, because a web page may be unable to reach the others."""
-        return next((url for url in self.urls if normalized(url) == self.current_url), self.urls[0])
+        """A given URL that the cluster has never named may be a balancer's, and the only one that a web page can reach."""
+        current = self.current_url
+        current_as_given = (url for url in self.urls if normalized(url) == current)
+        never_listed = (url for url in self.urls if not self._navigator.was_listed(normalized(url)))
+        return next(current_as_given, None) or next(never_listed, current)
 
     @property
     def has_token(self) -> bool:
@@ -136,7 +139,7 @@ class Transport:
                 failed_nodes.append(node)
                 self._navigator.note_failure(node)
                 if failure.was_sent or self._navigator.current in failed_nodes:
-                    raise _error_of_failure(request, url, failure, self._tls) from None
+                    raise self._error_of_node(request, url, failure) from None
 
     def _send_to_owner(self, request: Request, url: str, token: str | None) -> Response:
         """After a failure, the retry asks the current node again, which knows the next owner."""
@@ -145,7 +148,13 @@ class Transport:
             return self._send_to_node(request, node, url, token, is_redirected=True)
         except ConnectionFailure as failure:
             self._navigator.note_failure(node)
-            raise _error_of_failure(request, url, failure, self._tls) from None
+            raise self._error_of_node(request, url, failure) from None
+
+    def _error_of_node(self, request: Request, url: str, failure: ConnectionFailure) -> PicoError:
+        """Once the client's TLS options have worked, a rejected certificate is one node's fault, and passes like any outage of a node."""
+        error = _error_of_failure(request, url, failure, self._tls)
+        error.is_temporary = error.is_temporary or self._retries.has_had_response
+        return error
 
     def _send_to_node(self, request: Request, node: str, url: str, token: str | None, *, is_redirected: bool) -> Response:
         headers = {**request.headers, **self._navigator.headers_for(node, is_redirected=is_redirected)}

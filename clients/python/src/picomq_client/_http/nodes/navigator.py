@@ -153,6 +153,10 @@ class Navigator:
         if url == self.current and self._has_alternatives() and time.monotonic() - self._address(url).heard_at >= self._quiet_seconds():
             self._start_check(url)
 
+    def was_listed(self, given_url: str) -> bool:
+        """Whether the cluster has ever named it as a node's own URL."""
+        return given_url in self._known.once_listed
+
     def _start(self) -> None:
         if self._known.last_used is not None:
             url, heard_at = self._known.last_used
@@ -165,9 +169,13 @@ class Navigator:
         """Returns the latest list of the process, unless another client has found another cluster at the same URLs."""
         latest = self._known.latest
         own = self._own_list
-        if latest is not None and (own is None or own.cluster == latest.cluster):
-            self._own_list = latest
+        if latest is not None and latest is not own and (own is None or own.cluster == latest.cluster):
+            self._adopt(latest)
         return self._own_list
+
+    def _adopt(self, nodes: NodeList) -> None:
+        self._own_list = nodes
+        self._known.once_listed.update(self._given.intersection(nodes.urls))
 
     def _expected_cluster(self, url: str) -> str | None:
         """Returns None if any cluster may serve a request at this URL."""
@@ -179,7 +187,8 @@ class Navigator:
         if NODES_HEADER in headers and self._learns_nodes:
             nodes = parse_node_list(headers[NODES_HEADER], requires_tls=self._requires_tls)
             if nodes is not None:
-                self._known.latest = self._own_list = nodes
+                self._known.latest = nodes
+                self._adopt(nodes)
         now = time.monotonic()
         if url == self.current and self._nodes() is self._known.latest:
             self._known.last_used = (url, now)
