@@ -4,13 +4,14 @@ import asyncio
 import itertools
 import signal
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
 import pytest
 
 from picomq_client import Client, PicoError
 from picomq_client._group import member
-from support.proxy import PASS, first, respond
+from support.proxy import HANG, PASS, first, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 
@@ -59,6 +60,62 @@ def test_two_open_loops_share_the_records(group, stream):
     stream.append("d")
     with group.consume(stream.name, follow=False, records_max=3) as consumer:
         assert [(left.text, right.text) for left, right in zip(consumer, consumer, strict=True)] == [("a", "b"), ("c", "d")]
+
+
+@pytest.mark.parametrize("in_batches", [False, True])
+def test_an_iterator_goes_on_after_a_timeout(pico, group, name, in_batches):
+    stream = pico.stream(name)
+    stream.create()
+
+    async def main():
+        async with group.consume(name) as consumer:
+            iterator = aiter(consumer.batches() if in_batches else consumer)
+            for text in "abc":
+                with pytest.raises(asyncio.TimeoutError):
+                    await asyncio.wait_for(anext(iterator), 0.02)
+                await stream.append_async(text)
+                item = await asyncio.wait_for(anext(iterator), WAIT_SECONDS_MAX)
+                assert [record.text for record in (item if in_batches else [item])] == [text]
+
+    asyncio.run(main())
+    assert_left_at(group, stream, 2)
+
+
+def test_a_loop_in_a_second_task_is_rejected_until_the_first_has_ended(group, stream):
+    async def take_one(items):
+        async for item in items:
+            return item
+        return None
+
+    async def main():
+        async with group.consume(stream.name) as consumer:
+            async for _ in consumer:
+                for items in (consumer, consumer.batches()):
+                    with pytest.raises(RuntimeError, match="consume once in each task"):
+                        await asyncio.create_task(take_one(items))
+                break
+            return await asyncio.create_task(take_one(consumer))
+
+    assert asyncio.run(main()).text == "b"
+    assert_left_at(group, stream, 1)
+
+
+def test_iterators_that_are_awaited_together_get_no_record_twice(group, stream):
+    async def main():
+        async with group.consume(stream.name) as consumer:
+            return await asyncio.gather(anext(aiter(consumer)), anext(aiter(consumer)), return_exceptions=True)
+
+    record, error = asyncio.run(main())
+    assert record.text == "a"
+    assert isinstance(error, RuntimeError)
+
+
+def test_a_loop_in_a_second_thread_is_rejected(group, stream):
+    with group.consume(stream.name, follow=False) as consumer, ThreadPoolExecutor() as pool:
+        for _ in consumer:
+            with pytest.raises(RuntimeError, match="already looping"):
+                pool.submit(list, consumer).result()
+    assert_left_at(group, stream, 3)
 
 
 def test_gathered_records_are_committed_in_all_units_or_delivered_again(pico, group, stream):
@@ -127,9 +184,25 @@ def test_a_stop_ends_a_commit_in_an_outage(start_proxy, group, stream, monkeypat
             next(iter(consumer))
             consumer.commit()
 
-    with pytest.raises(PicoError, match="503"):
+    with pytest.raises(PicoError, match=r"503|timed out waiting for the last commit"):
         consume()
     assert group.describe().members == ()
+
+
+def test_a_stop_cuts_short_the_requests_that_hang(start_proxy, group, stream, monkeypatch, caplog):
+    monkeypatch.setattr(member, "LAST_COMMIT_SECONDS", 0.2)
+    monkeypatch.setattr(member, "LEAVE_SECONDS", 0.2)
+
+    def hang_changes(request):
+        if request.method not in ("PUT", "DELETE"):
+            return PASS
+        consumer.stop()
+        return HANG
+
+    consumer = Client(start_proxy(hang_changes).url).group(group.name).consume(stream.name)
+    with pytest.raises(PicoError, match="timed out waiting for the last commit"), consumer:
+        list(consumer)
+    assert "only after the session timeout: timed out" in caplog.text
 
 
 def test_a_commit_after_a_stop_outlasts_a_short_outage(start_proxy, group, stream):
@@ -141,13 +214,14 @@ def test_a_commit_after_a_stop_outlasts_a_short_outage(start_proxy, group, strea
     assert_left_at(group, stream, 1)
 
 
-def test_a_stop_ends_the_search_for_the_start_in_an_outage(start_proxy, group, stream):
+@pytest.mark.parametrize("fault", [respond(503), HANG])
+def test_a_stop_ends_the_search_for_the_start_in_an_outage(start_proxy, group, stream, fault):
     def fail(request):
         consumer.stop()
-        return respond(503)
+        return fault
 
     proxy = start_proxy(fail)
-    consumer = Client(proxy.url, retry_for=0).group(group.name).consume(stream.name, start="now")
+    consumer = Client(proxy.url, timeout=3600, retry_for=3600).group(group.name).consume(stream.name, start="now")
     with consumer:
         assert list(consumer) == []
     assert not any(request.path.endswith("/members") for request in proxy.requests)

@@ -83,7 +83,7 @@ function recordsOf({ segment, records }: PicoGroupBatch): readonly PicoRecord[] 
   return segment === null ? records : records.map((record) => new TopicRecord(segment, record));
 }
 
-/** Without the note, a read would seem complete while a member that was killed still holds units. */
+/** Without the note, a read would seem complete while other members are still reading their units. */
 async function noteOtherMembers(self: ProgramProcess, group: PicoGroup, name: string): Promise<void> {
   const { units } = await group.describe();
   const unread = units

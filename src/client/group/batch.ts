@@ -5,6 +5,7 @@ import { acceptingSignal } from "../core/arguments/signal-arguments.ts";
 import { StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
 import type { Delivery, Member } from "./member.ts";
+import { secondLoopError } from "./one-loop.ts";
 import type { UnitLocation } from "./unit-name.ts";
 
 /**
@@ -51,6 +52,7 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
   const { records, next, isUpToDate, isEnd } = delivery.page;
   // The last record stands for the gap after it too.
   const positionAfter = (record: Item): number => (record === records.at(-1) ? next : record.seq + 1);
+  let isLooping = false;
   const batch: GroupBatch<Item> = {
     unit,
     name,
@@ -72,23 +74,29 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
       throw new StreamError("bad_request", `invalid upTo: expected one of the records of this batch of ${unit}`);
     }),
     async *[Symbol.asyncIterator](): AsyncGenerator<Item, void, undefined> {
-      for (const record of records) {
-        if (!(await member.mayContinue(delivery))) {
-          delivery.end = record.seq;
-          return;
+      if (isLooping) throw secondLoopError("batch");
+      isLooping = true;
+      try {
+        for (const record of records) {
+          if (!(await member.mayContinue(delivery))) {
+            delivery.end = record.seq;
+            return;
+          }
+          // A commit from within the loop must not cover the records that the loop has not seen.
+          delivery.end = positionAfter(record);
+          let isDone = false;
+          try {
+            yield record;
+            isDone = true;
+          } finally {
+            if (!isDone) delivery.end = record.seq;
+          }
+          member.noteDone(delivery, positionAfter(record));
         }
-        // A commit from within the loop must not cover the records that the loop has not seen.
-        delivery.end = positionAfter(record);
-        let isDone = false;
-        try {
-          yield record;
-          isDone = true;
-        } finally {
-          if (!isDone) delivery.end = record.seq;
-        }
-        member.noteDone(delivery, positionAfter(record));
+        delivery.end = next;
+      } finally {
+        isLooping = false;
       }
-      delivery.end = next;
     },
   };
   // The signal is not enumerable, so that copying or logging a batch does not count as listening to it.

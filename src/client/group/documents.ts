@@ -71,6 +71,8 @@ export interface AssignedUnit {
 export interface Assignment {
   readonly revision: number;
   readonly units: readonly AssignedUnit[];
+  /** How many members hold units of the same names, and may have died before this one joined. Present if a heartbeat has asked. */
+  readonly silentMembers?: number;
 }
 
 /** Identifies a member in its requests. */
@@ -96,7 +98,8 @@ export function readAssignment(document: JsonObject): Assignment {
     position: readOptionalInteger(item, "position"),
     skipped: readInteger(item, "skipped"),
   }));
-  return { revision: readInteger(document, "revision"), units };
+  const checked = document.silentMembers === undefined ? {} : { silentMembers: readInteger(document, "silentMembers") };
+  return { revision: readInteger(document, "revision"), units, ...checked };
 }
 
 export function readDescription(document: JsonObject): GroupDescription {

@@ -8,6 +8,8 @@ import type { GroupRoutes } from "./routes.ts";
 
 /** A heartbeat is sent again if its response is this late, because the coordinator may be frozen. */
 const RESPONSE_GRACE_MS = 5000;
+/** How often a member that has read everything asks whether the others are alive. */
+const MEMBER_CHECK_MS = 250;
 
 export interface HeartbeatsDeps {
   readonly transport: Transport;
@@ -26,6 +28,8 @@ export class Heartbeats {
   #leaseEndMs: number;
   #inFlight: Deadline | null = null;
   #isRefreshing = false;
+  #checksMembers = false;
+  #hasSilentMembers = false;
 
   /** `joinedMs` is the monotonic time at which the join was sent. */
   constructor(deps: HeartbeatsDeps, settings: ConsumerSettings, joinedMs: number) {
@@ -47,6 +51,17 @@ export class Heartbeats {
   /** True from `refresh` until the next assignment. */
   get isRefreshing(): boolean {
     return this.#isRefreshing;
+  }
+
+  /** After `checkMembers`, true while a member that holds units of the same names may have died before this one joined. */
+  get hasSilentMembers(): boolean {
+    return this.#hasSilentMembers;
+  }
+
+  /** Like `refresh`, but this heartbeat and all later ones also update `hasSilentMembers`. */
+  checkMembers(): void {
+    this.#checksMembers = true;
+    this.refresh();
   }
 
   /** Replaces the open heartbeat with one that reports the current units and gets its response immediately. */
@@ -76,18 +91,20 @@ export class Heartbeats {
     const { transport, routes, claim, holding, onAssignment } = this.#deps;
     const { clock } = transport.seams;
     // The wait must end within the client's timeout for one attempt.
-    const waitMsMax = Math.floor(Math.min(this.#leaseMs / 3, transport.timeoutMs / 2));
+    const waitMsMax = Math.floor(Math.min(this.#leaseMs / 3, transport.timeoutMs / 2, this.#hasSilentMembers ? MEMBER_CHECK_MS : Infinity));
     const waitMs = this.#isRefreshing || !this.hasLease ? 0 : waitMsMax;
     const sentMs = clock.monotonicMs();
     const deadline = new Deadline(clock, signal);
     deadline.set(waitMs + RESPONSE_GRACE_MS);
     this.#inFlight = deadline;
     try {
-      const assignment = await routes.heartbeat(claim, { revision, holding: holding(), waitMs }, deadline.signal);
+      const request = { revision, holding: holding(), waitMs, checkMembers: this.#checksMembers };
+      const assignment = await routes.heartbeat(claim, request, deadline.signal);
       // A replaced heartbeat may have positions from before the member's last commit.
       deadline.signal.throwIfAborted();
       this.#leaseEndMs = sentMs + this.#leaseMs;
       this.#isRefreshing = false;
+      this.#hasSilentMembers = (assignment.silentMembers ?? 0) > 0;
       this.#inFlight = null;
       onAssignment(assignment);
       return assignment.revision;

@@ -133,8 +133,10 @@ export class Member<Item> {
       // The last commits may unlock segments, which only a later assignment shows.
       this.#committer.flush();
       await this.#until(() => this.#committer.isIdle, signal);
-      this.#heartbeats.refresh();
+      this.#heartbeats.checkMembers();
       await this.#until(() => !this.#heartbeats.isRefreshing, signal);
+      // The units of a member that has died come to this one, but only after its session timeout.
+      await this.#until(() => !this.#heartbeats.hasSilentMembers || !isDone(), signal);
       if (!isDone()) continue;
       this.#uncommittedEnds.checkAll();
       return null;

@@ -42,6 +42,8 @@ export interface HeartbeatRequest {
   /** The ids of the units that the member has not released. */
   readonly holding: readonly number[];
   readonly waitMs: number;
+  /** Asks for the assignment's `silentMembers`. */
+  readonly checkMembers: boolean;
 }
 
 export interface UnitCommit {

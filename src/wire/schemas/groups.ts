@@ -25,7 +25,11 @@ const assignmentFields = {
   ),
 };
 
-export const Assignment = t.Object(assignmentFields, { $id: "GroupAssignment" });
+const SilentMembers = Count(
+  "With `checkMembers`: how many members hold units of the same names, and have sent no heartbeat since this one joined. If they are dead, their units move after their session timeout",
+);
+
+export const Assignment = t.Object({ ...assignmentFields, silentMembers: t.Optional(SilentMembers) }, { $id: "GroupAssignment" });
 
 export const Joined = t.Object(
   { memberId: Text("The member's id"), ...assignmentFields, members: Texts("The ids of all members") },

@@ -195,6 +195,27 @@ export const RULES: readonly Rule[] = [
       checkInKeyOrder(await stage.drain(), 0, 30);
     },
   },
+  ...[1, 4].map(
+    (partitions): Rule => ({
+      name: `a loop that ends when it is up to date waits for the units of a dead member, which has ${partitions}`,
+      async play(stage) {
+        await stage.topic.create({ partitions });
+        await stage.append(20);
+        await stage.addDeadMember(3 * SHORT_SESSION_MS);
+        checkInKeyOrder(await stage.drain(), 0, 20);
+      },
+    }),
+  ),
+  {
+    name: "a loop that ends when it is up to date does not wait for a member that is alive",
+    async play(stage) {
+      await stage.append(2);
+      const holder = stage.join({ isOtherClient: true, sessionTimeoutMs: 300_000 });
+      await holder.next();
+      equal(await stage.drain(), [], "the values");
+      await holder.exit("break");
+    },
+  },
   {
     name: "members of both languages that come and go during splits and merges get each record once, and each key in order",
     async play(stage) {

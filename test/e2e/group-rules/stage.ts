@@ -72,6 +72,13 @@ export class Stage implements AsyncDisposable {
     return (await this.group.describe()).members.map(({ memberId }) => memberId);
   }
 
+  /** Adds a member that takes its units, and is never heard from again. */
+  async addDeadMember(sessionTimeoutMs: number): Promise<void> {
+    const body = JSON.stringify({ subscription: [this.name], incremental: true, sessionTimeoutMs });
+    const response = await fetch(`${this.url}/_groups/${encodeURIComponent(this.name)}/members`, { method: "POST", body });
+    equal(response.status, 200, "the status of the join");
+  }
+
   /** Removes a member, as the expiry of its session does. */
   async removeMember(): Promise<void> {
     const [memberId] = await this.memberIds();

@@ -61,6 +61,7 @@ export const Heartbeat = t.Object(
     ),
     revision: Optional(Whole("Required with `holding`: the revision of the member's last assignment")),
     waitMs: Optional(Whole("With `holding`: how many ms to wait for a new revision")),
+    checkMembers: Optional(t.Boolean({ description: "With `holding`: asks for `silentMembers`, before a member ends at its tails" })),
   },
   { $id: "GroupHeartbeat" },
 );
@@ -94,12 +95,14 @@ export const Commit = t.Object(
 type ShowName = (name: string) => string;
 
 /** `units` adds what a member needs to start reading, so that it does not have to fetch the offsets. */
-export function assignmentDocument({ generation, revision, units }: MemberAssignment, show: ShowName): Document<typeof Assignment> {
+export function assignmentDocument(assignment: MemberAssignment, show: ShowName): Document<typeof Assignment> {
+  const { generation, revision, units, silentMemberCount } = assignment;
   return {
     generation,
     assignment: units.map(({ unit }) => show(unit)),
     revision,
     units: units.map(({ unit, streamId, position, skippedCount }) => ({ unit: show(unit), id: streamId, position, skipped: skippedCount })),
+    ...(silentMemberCount === undefined ? {} : { silentMembers: silentMemberCount }),
   };
 }
 

@@ -303,7 +303,12 @@ const heartbeat = route({
     if (holding === null) return groups.heartbeat(group, claim);
     const revision = field("revision") ?? null;
     if (revision === null) throw invalidMember("revision", "that of the last assignment, if holding is given", undefined);
-    const held = { revision, holding, waitMs: allowedWaitMs(call.exchange, field("waitMs") ?? 0) };
+    const held = {
+      revision,
+      holding,
+      waitMs: allowedWaitMs(call.exchange, field("waitMs") ?? 0),
+      checksMembers: field("checkMembers") ?? false,
+    };
     return assignmentDocument(await call.holdOpen((signal) => groups.awaitAssignment(group, claim, held, signal)), access.shown);
   },
 });

@@ -70,6 +70,8 @@ export interface HeldUnits {
   readonly holding: readonly number[];
   /** How long the heartbeat may wait for a new assignment. */
   readonly waitMs: number;
+  /** Asks for `silentMemberCount`. */
+  readonly checksMembers?: boolean;
 }
 
 export interface CommittedOffset {
@@ -100,6 +102,8 @@ export interface Assignment {
   readonly revision: number;
   /** Sorted by name. */
   readonly units: readonly AssignedUnit[];
+  /** How many members hold units of the same names, and have not been heard from since this one joined. */
+  readonly silentMemberCount?: number;
 }
 
 export interface JoinResponse extends Assignment {

@@ -25,6 +25,8 @@ export interface Member {
   /** Replaced on every change that must be durable. Its generation is 0 until the member's first join completes. */
   stored: StoredMember;
   lastSeenMs: number;
+  /** The group's generation at the member's last join or heartbeat, which shows who had joined by then. 0 after a load. */
+  seenGeneration: number;
   /** The member's join is waiting for the rebalance. It has given up its units, and its session does not expire. */
   isJoining: boolean;
   /** Since when the member has had units to give up or, with Kafka, to confirm. */
@@ -82,7 +84,7 @@ export class Membership {
     this.isKafka = isKafka;
     this.matches = new MatchTable(matches);
     for (const stored of members.map((member) => this.matches.expand(member))) {
-      this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, isJoining: false, handOverSinceMs: nowMs });
+      this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, seenGeneration: 0, isJoining: false, handOverSinceMs: nowMs });
       for (const streamId of stored.assigned) this.#target.set(streamId, stored.memberId);
       for (const streamId of heldBy(stored)) this.#holders.set(streamId, stored.memberId);
     }
@@ -156,6 +158,14 @@ export class Membership {
 
   isSettled(member: Member): boolean {
     return !this.isTargetOverdue && member.stored.revoked.length === 0 && isSameList(member.stored.assigned, this.targetOf(member));
+  }
+
+  /** The members that hold units of this incremental member's names, and have not been heard from since it joined. They may be dead. */
+  silentHolders({ stored }: Member): Member[] {
+    const streamIds = stored.subscription.flatMap((name) => this.#units.get(name) ?? []);
+    const holderIds = new Set(streamIds.flatMap((streamId) => this.#holders.get(streamId) ?? []));
+    const holders = [...holderIds].flatMap((memberId) => this.members.get(memberId) ?? []);
+    return holders.filter(({ seenGeneration }) => seenGeneration < stored.generation);
   }
 
   withInstanceId(instanceId: string | null): Member | undefined {
@@ -233,7 +243,13 @@ export class Membership {
       assigned: [],
       revoked: [],
     };
-    const member: Member = { stored, lastSeenMs: nowMs, isJoining: !isIncremental, handOverSinceMs: nowMs };
+    const member: Member = {
+      stored,
+      lastSeenMs: nowMs,
+      seenGeneration: this.generation,
+      isJoining: !isIncremental,
+      handOverSinceMs: nowMs,
+    };
     this.#share(request.sharedMatches);
     this.members.set(memberId, member);
     this.#unsettled.add(member);

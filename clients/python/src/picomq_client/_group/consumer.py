@@ -10,7 +10,7 @@ import contextlib
 import math
 import operator
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from types import TracebackType
 
 from .._concurrency.loops import awaitable, in_thread
@@ -18,6 +18,7 @@ from .._errors import PicoError
 from .._log import log
 from .._records import Record
 from .fetcher import Fetcher, Page
+from .iteration import Loops
 from .member import Member, lost_unit_error
 from .unit import HeldUnit, format_unit
 
@@ -33,15 +34,17 @@ class Consumer:
     member commits what was handled and leaves the group. So after a `break` or an exception, the current record is delivered again.
     With `auto_commit=False`, only `commit` makes records count as handled.
 
+    Only one task or thread at a time may loop over it. An `anext` that is cancelled, as by `asyncio.wait_for`, can be repeated.
+
     Attributes:
         skipped: How many records were trimmed before the group read them, as far as this member has noticed. Each loss is also logged.
     """
 
-    def __init__(self, member: Member, fetcher: Fetcher, set_start: Callable[[], None], *, auto_commit: bool) -> None:
+    def __init__(self, member: Member, fetcher: Fetcher, *, auto_commit: bool) -> None:
         self.skipped = 0
         self._member = member
         self._fetcher = fetcher
-        self._set_start = set_start
+        self._loops = Loops()
         self._was_entered = False
         self._is_joined = False
         self._auto_commit = auto_commit
@@ -53,9 +56,15 @@ class Consumer:
         self._uncommitted: set[HeldUnit] = set()
         self._has_warned_of_end = False
 
+    def __iter__(self) -> Iterator[Record]:
+        return self._loops.start(self._records())
+
+    def __aiter__(self) -> AsyncIterator[Record]:
+        return self._loops.start_async(self._records_async)
+
     # A shared generator would cost a call for each record, so each of these two loops has the steps of a record in full.
 
-    def __iter__(self) -> Iterator[Record]:
+    def _records(self) -> Iterator[Record]:
         member = self._member
         auto_commit = self._auto_commit
         now = time.monotonic
@@ -71,12 +80,12 @@ class Consumer:
                     unit.position = record.seq + 1
                     yield record
 
-    async def __aiter__(self) -> AsyncIterator[Record]:
+    async def _records_async(self) -> AsyncIterator[Record]:
         member = self._member
         auto_commit = self._auto_commit
         now = time.monotonic
         with self._open_loop():
-            while self._has_unread() or self._turn_page(await in_thread(self._fetch_for_records)):
+            while self._has_unread() or self._turn_page(await self._loops.fetch(self._fetch_for_records)):
                 unit = self._current_page().unit
                 for record in self._unread:
                     if unit.is_revoked or member.is_stopping or now() >= member.lease_end:
@@ -153,12 +162,14 @@ class Consumer:
     commit_async = awaitable(commit)
 
     def stop(self) -> None:
-        """Ends the loop after its current record or batch. It is safe to call from any thread, and from a signal's handler."""
+        """Ends the loop after its current record or batch. It is safe to call from any thread, and from a signal's handler.
+
+        In an outage, the block then ends within 20 s. It raises `PicoError` if handled records could not be committed.
+        """
         self._member.stop()
 
     def __enter__(self) -> Consumer:
         self._check_unused()
-        self._set_start()
         self._member.start()
         try:
             self._member.wait_until_joined()
@@ -170,7 +181,6 @@ class Consumer:
 
     async def __aenter__(self) -> Consumer:
         self._check_unused()
-        await in_thread(self._set_start)
         self._member.start()
         try:
             await in_thread(self._member.wait_until_joined)
@@ -320,15 +330,22 @@ class _Batches:
         self._has_reminded = False
 
     def __iter__(self) -> Iterator[list[Record]]:
+        return self._consumer._loops.start(self._batches())
+
+    def __aiter__(self) -> AsyncIterator[list[Record]]:
+        return self._consumer._loops.start_async(self._batches_async)
+
+    def _batches(self) -> Iterator[list[Record]]:
         consumer = self._consumer
         with consumer._open_loop():
             while (batches := self._due(consumer._has_unread() or consumer._turn_page(consumer._fetch()))) is not None:
                 yield from batches
 
-    async def __aiter__(self) -> AsyncIterator[list[Record]]:
+    async def _batches_async(self) -> AsyncIterator[list[Record]]:
         consumer = self._consumer
+        fetch = consumer._loops.fetch
         with consumer._open_loop():
-            while (batches := self._due(consumer._has_unread() or consumer._turn_page(await in_thread(consumer._fetch)))) is not None:
+            while (batches := self._due(consumer._has_unread() or consumer._turn_page(await fetch(consumer._fetch)))) is not None:
                 for batch in batches:
                     yield batch
 

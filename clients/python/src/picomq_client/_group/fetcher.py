@@ -44,6 +44,8 @@ PACE_SECONDS_MAX = 0.05
 MISSING_CODES = ("not_found", "gone", "bad_request")
 MISSING_READS_MAX = 10
 MISSING_PAUSE_SECONDS = 1.0
+#: How often a member that has read everything asks whether the others are alive.
+MEMBER_CHECK_SECONDS = 0.25
 
 
 @dataclass(frozen=True)
@@ -90,9 +92,7 @@ class Fetcher:
                 if self._member.is_stopping:
                     self.has_ended = True
                 elif not self._follows and all(unit.position == unit.tail for unit in units):
-                    # The last commits may unlock segments, which only a later assignment shows.
-                    self._member.synchronize()
-                    self.has_ended = all(unit.position in (unit.tail, unit.end) for unit in self._member.readable_units())
+                    self._try_to_end()
                 elif (page := self._take_page()) is not None:
                     return page
                 else:
@@ -107,6 +107,14 @@ class Fetcher:
             self._reads.clear()
             if self._wait is not None:
                 self._wait.cancel()
+
+    def _try_to_end(self) -> None:
+        """The last commits may unlock segments, and a member that has died leaves units. Only a later assignment shows either."""
+        self._member.synchronize()
+        if self._member.silent_member_count > 0:
+            self._wakeup.wait(MEMBER_CHECK_SECONDS)
+        else:
+            self.has_ended = all(unit.position in (unit.tail, unit.end) for unit in self._member.readable_units())
 
     def _take_page(self) -> Page | None:
         """Takes in the outcomes of the requests that have ended, up to the first page."""

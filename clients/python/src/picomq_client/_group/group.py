@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import itertools
+import math
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -11,6 +12,7 @@ from .._concurrency.loops import awaitable
 from .._durations import Seconds, checked_seconds
 from .._errors import PicoError
 from .._http.messages import JSON_HEADERS, Request
+from .._http.retries import retrying_for
 from .._http.transport import Transport
 from .._json import encode_json
 from .._paths import group_path, query, stream_name
@@ -60,7 +62,8 @@ class Group:
         Args:
             names: One or more streams or topics, which need not exist yet.
             start: Where to start in a name that is new to the group: `"oldest"`, `"now"` or a `datetime`.
-            follow: Waits for new records. Otherwise the loop ends once the member's units are up to date.
+            follow: Waits for new records. Otherwise the loop ends once the member's units are up to date, and the members that hold the
+                others are known to be alive. So it waits for the units of a member that has died.
             auto_commit: Commits each record or batch after the loop has asked for the next. Pass False if you gather records before you
                 handle them, or hand them to other threads. Then only `Consumer.commit` commits.
             records_max: The most records in one read, and so in one batch. A read has at most 1 MiB.
@@ -83,9 +86,9 @@ class Group:
             session_timeout=checked_seconds("session_timeout", session_timeout, 1, 300),
             starts_at_oldest=start == "oldest",
         )
-        member = Member(self._transport, self.name, settings)
+        member = Member(self._transport, self.name, settings, functools.partial(self._set_start, subscription, start))
         fetcher = Fetcher(self._transport, member, follows=follow, records_max=records_max)
-        return Consumer(member, fetcher, functools.partial(self._set_start, subscription, start, member), auto_commit=auto_commit)
+        return Consumer(member, fetcher, auto_commit=auto_commit)
 
     def describe(self) -> GroupStatus:
         """Returns the members, and the position and lag in each unit. Raises `PicoError` with `not_found` if there is no such group."""
@@ -146,17 +149,11 @@ class Group:
     delete_offsets_async = awaitable(delete_offsets)
     delete_async = awaitable(delete)
 
-    def _set_start(self, names: Sequence[str], start: Start, member: Member) -> None:
-        """Gives up in an outage if the member is stopping, which then does not join."""
+    def _set_start(self, names: Sequence[str], start: Start) -> None:
         if start == "oldest":
             return
-        try:
-            for name in names:
-                commit = functools.partial(self._commit_start, name, start)
-                self._transport.repeat(commit, lambda error, *_: error.is_temporary and not member.is_stopping)
-        except PicoError as error:
-            if not error.is_temporary:
-                raise
+        for name in names:
+            self._transport.repeat(functools.partial(self._commit_start, name, start), retrying_for(math.inf))
 
     def _commit_start(self, name: str, start: Start) -> None:
         """Commits the start for all units of a name that is new to the group, so that it does not apply to later segments or members."""

@@ -22,7 +22,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from .._concurrency.scope import Aborted, Scope, current_scope, entered
 from .._concurrency.threads import start_in_thread
 from .._errors import PicoError
-from .._http.retries import retrying_for
 from .._http.transport import Transport
 from .._json import Document
 from .._log import log
@@ -42,15 +41,19 @@ REJECTED_UNIT_CODES = ("not_found", "conflict")
 
 
 class Member:
-    def __init__(self, transport: Transport, group: str, settings: MemberSettings) -> None:
+    def __init__(self, transport: Transport, group: str, settings: MemberSettings, set_start: Callable[[], None]) -> None:
+        """`set_start` is called before the first join."""
         self._transport = transport
         self._group = group
         self._settings = settings
+        self._set_start = set_start
         self._routes = MemberRoutes(transport, group, settings)
         #: The monotonic time before which the server cannot have removed the member.
         self.lease_end = 0.0
         #: The program is to get no more records.
         self.is_stopping = False
+        #: After `synchronize`, how many members hold units of the same names, and may have died before this one joined.
+        self.silent_member_count = 0
 
         #: Guards what follows, and is notified after each round.
         self._changed = threading.Condition()
@@ -67,26 +70,32 @@ class Member:
         self._claim: Claim | None = None
         self._revision = 0
         self._is_leaving = False
-        #: When the loop gives up its retries. It is infinite unless the program waits for a commit while it stops.
-        self._last_commit_deadline = math.inf
+        self._checks_members = False
+        #: When the loop gives up. It is infinite unless the program waits for a commit while it stops, or the member leaves.
+        self._deadline = math.inf
+        #: Cancels the loop's request at the deadline.
+        self._requests = Scope()
         #: Makes the next round begin now. Unlike a lock, it is safe to use in a signal's handler.
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._stops: queue.SimpleQueue[None] = queue.SimpleQueue()
 
     def start(self) -> None:
         """The caller must call `begin_leaving` in the end."""
         start_in_thread(self._run)
+        start_in_thread(self._watch_stop)
 
     def wait_until_joined(self) -> None:
         self._wait_until(lambda: self.lease_end > 0 or self.is_stopping)
 
     def stop(self) -> None:
         self.is_stopping = True
+        self._stops.put(None)
         self._wakeups.put(None)
 
     def begin_leaving(self) -> None:
         """The loop commits what has been handled, leaves the group, and ends."""
         with self._changed:
-            self._last_commit_deadline = time.monotonic() + LAST_COMMIT_SECONDS
+            self._give_up_within(LAST_COMMIT_SECONDS)
             self._is_leaving = True
         self.stop()
 
@@ -145,14 +154,13 @@ class Member:
 
         self._wakeups.put(None)
         self._wait_until(lambda: is_settled() or self.is_stopping)
-        with self._changed:
-            self._last_commit_deadline = min(self._last_commit_deadline, time.monotonic() + LAST_COMMIT_SECONDS)
+        self._give_up_within(LAST_COMMIT_SECONDS)
         try:
             self._wait_until(is_settled)
         finally:
             with self._changed:
-                if not self._is_leaving:
-                    self._last_commit_deadline = math.inf
+                if not self._is_leaving and self._failure is None:
+                    self._deadline = math.inf
         for unit, position in positions.items():
             if unit.committed < position:
                 raise lost_unit_error(unit)
@@ -160,6 +168,7 @@ class Member:
     def synchronize(self) -> None:
         """Waits until all that has been handled is committed, and the member has the units that this has unlocked."""
         with self._changed:
+            self._checks_members = True
             next_round = self._rounds_begun + 1
             self._wakeups.put(None)
             self._wait_until(lambda: self._last_finished_round >= next_round or self.is_stopping)
@@ -188,25 +197,49 @@ class Member:
                 scope.cancel()
             self._changed.notify_all()
 
+    def _give_up_within(self, seconds: float) -> None:
+        with self._changed:
+            self._deadline = min(self._deadline, time.monotonic() + seconds)
+            self._changed.notify_all()
+
+    def _watch_stop(self) -> None:
+        """Does on a thread of its own what `stop` cannot in a signal's handler, and the loop cannot while its request hangs."""
+        self._stops.get()
+        with self._changed:
+            self._interrupt()
+            while not self._has_ended:
+                remaining = self._deadline - time.monotonic()
+                if remaining <= 0:
+                    self._requests.cancel()
+                self._changed.wait(remaining if 0 < remaining < math.inf else None)
+
     def _run(self) -> None:
         try:
-            while not self._is_leaving:
-                self._transport.repeat(self._round, self._should_retry)
-                self._pause()
-            self._transport.repeat(self._commit_last, self._should_retry)
+            with self.until_units_change():
+                if not self.is_stopping:
+                    self._set_start()
+            with entered(self._requests):
+                while not self._is_leaving:
+                    self._transport.repeat(self._round, self._should_retry)
+                    self._pause()
+                self._transport.repeat(self._commit_last, self._should_retry)
+        except Aborted:
+            message = f"timed out waiting for the last commit to the group {self._group!r}"
+            self._fail(PicoError(message, code="transport", outcome_unknown=True))
         except Exception as error:
-            self._failure = error
-            self.lease_end = 0
-            self._interrupt()
+            self._fail(error)
         finally:
             self._send_leave()
             self._has_ended = True
             self._notify()
 
+    def _fail(self, error: Exception) -> None:
+        self._failure = error
+        self.lease_end = 0
+        self._interrupt()
+
     def _should_retry(self, error: PicoError, _failing_seconds: float, next_pause: float) -> bool:
-        if self.is_stopping:
-            self._interrupt()
-        return error.is_temporary and time.monotonic() + next_pause < self._last_commit_deadline
+        return error.is_temporary and time.monotonic() + next_pause < self._deadline
 
     def _pause(self) -> None:
         heartbeat_at = time.monotonic() + min(self._settings.session_timeout / 4, HEARTBEAT_INTERVAL_SECONDS_MAX)
@@ -219,8 +252,6 @@ class Member:
                 break
         while not self._wakeups.empty():
             self._wakeups.get()
-        if self.is_stopping:
-            self._interrupt()
 
     def _round(self) -> None:
         if self._is_leaving or (self.is_stopping and self._claim is None):
@@ -291,7 +322,7 @@ class Member:
                 if unit.is_revoked and unit is not self._current and not unit.needs_commit:
                     del self._units[unit.id]
         sent_at = time.monotonic()
-        self._apply(self._routes.heartbeat(claim, self._revision, list(self._units)), sent_at)
+        self._apply(self._routes.heartbeat(claim, self._revision, list(self._units), checks_members=self._checks_members), sent_at)
 
     def _apply(self, assignment: Document, sent_at: float) -> None:
         """A unit that is assigned again while it is revoked is released first, and starts afresh with a later assignment."""
@@ -310,6 +341,7 @@ class Member:
             if assignment["revision"] != self._revision:
                 self._wakeups.put(None)
             self._revision = assignment["revision"]
+            self.silent_member_count = assignment.get("silentMembers", 0)
             self.lease_end = sent_at + self._settings.session_timeout
             if revoked or gained:
                 self._interrupt()
@@ -339,11 +371,17 @@ class Member:
     def _send_leave(self) -> None:
         if self._claim is None:
             return
+        with self._changed:
+            self._requests = Scope()
+            self._deadline = time.monotonic() + LEAVE_SECONDS
+            self._changed.notify_all()
         try:
-            self._transport.repeat(functools.partial(self._routes.leave, self._claim), retrying_for(LEAVE_SECONDS))
-        except Exception as error:
+            with entered(self._requests):
+                self._transport.repeat(functools.partial(self._routes.leave, self._claim), self._should_retry)
+        except (Exception, Aborted) as error:
             if not (isinstance(error, PicoError) and is_membership_lost(error)):
-                log.warning("failed to leave the group %r, so its units move only after the session timeout: %s", self._group, error)
+                cause = "timed out" if isinstance(error, Aborted) else error
+                log.warning("failed to leave the group %r, so its units move only after the session timeout: %s", self._group, cause)
 
 
 def lost_unit_error(unit: HeldUnit) -> PicoError:

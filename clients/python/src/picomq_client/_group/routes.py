@@ -62,9 +62,9 @@ class MemberRoutes:
         joined = response.document("memberId", "generation", "revision", "units")
         return Claim(joined["memberId"], joined["generation"]), joined
 
-    def heartbeat(self, claim: Claim, revision: int, holding: Sequence[int]) -> Document:
+    def heartbeat(self, claim: Claim, revision: int, holding: Sequence[int], *, checks_members: bool) -> Document:
         """Returns the member's assignment. `holding` has the ids of the units that it has not released."""
-        request = {"generation": claim.generation, "revision": revision, "holding": holding}
+        request = {"generation": claim.generation, "revision": revision, "holding": holding, "checkMembers": checks_members}
         return self._send("POST", f"{_member_path(claim)}/heartbeat", request).document("revision", "units")
 
     def commit(self, claim: Claim, offsets: Mapping[str, Document]) -> None:
