@@ -17,7 +17,7 @@ from support.waiting import WAIT_SECONDS_MAX
 EXAMPLE = ROOT / "examples/python-worker"
 GUIDES_WITH_OWN_TESTS = {"python-django.md", "python-testing.md"}
 GUIDES = [f"docs/guides/{path.name}" for path in sorted(ROOT.glob("docs/guides/python*.md")) if path.name not in GUIDES_WITH_OWN_TESTS]
-SHARED_GUIDES = [f"docs/guides/{name}.md" for name in ("child-jobs", "groups", "payloads", "topics")]
+SHARED_GUIDES = [f"docs/guides/{name}.md" for name in ("child-jobs", "compaction", "groups", "payloads", "topics")]
 
 
 def blocks_of(page):
