@@ -25,6 +25,9 @@ const TRUST_MS = 30_000;
 /** A node that has requests open is probed once it has been silent for this long, or for a second less than its failover timeout. */
 const QUIET_MS_MIN = 4000;
 
+/** How many listed URLs a client remembers, besides the given ones. That is two full lists. */
+const ONCE_LISTED_MAX = 16;
+
 const NEVER = Number.NEGATIVE_INFINITY;
 
 /** How good a choice an address is. */
@@ -58,8 +61,8 @@ export class KnownNodes {
   /** The key in `#lastUses`. */
   readonly #key: string;
   #list: NodeList | null = null;
-  /** The given URLs that any list so far has named. A node that has died is no longer in the latest. */
-  readonly #onceListed = new Set<string>();
+  /** The URLs of the latest list and of earlier ones, newest first. A node is not in the latest while it is down. */
+  #onceListed: readonly string[] = [];
   /** Once a node has responded, the client belongs to that node's cluster. */
   #isServed = false;
   /** The client has gone back to a given URL that has not yet shown the cluster. */
@@ -92,7 +95,7 @@ export class KnownNodes {
   get linkBase(): string {
     const { current } = this;
     if (this.#given.includes(current)) return current;
-    return this.#given.find((address) => !this.#onceListed.has(address)) ?? current;
+    return this.#given.find((address) => !this.#onceListed.includes(address)) ?? current;
   }
 
   /** True if the client would wait for its first response without knowing another node. */
@@ -193,7 +196,8 @@ export class KnownNodes {
 
   get #hasChoice(): boolean {
     const { current } = this;
-    return this.#addresses.some((address) => address !== current);
+    const isOther = (address: string) => address !== current;
+    return this.#addresses.some(isOther) || this.#onceListed.some(isOther);
   }
 
   get #quietMs(): number {
@@ -209,8 +213,8 @@ export class KnownNodes {
   #resume(): string | undefined {
     const last = this.#lastUses.get(this.#key);
     if (last?.clock !== this.#seams.clock) return undefined;
+    this.#onceListed = last.onceListed;
     if (last.list !== null) this.#adopt(last.list);
-    for (const address of last.onceListed) this.#onceListed.add(address);
     this.#heardMs.set(last.address, last.heardMs);
     return last.address;
   }
@@ -220,7 +224,8 @@ export class KnownNodes {
       const url = parseServerUrl(text);
       return url === null || isDowngrade(this.#given[0], url) ? [] : baseOf(url);
     });
-    for (const address of this.#given) if (listed.includes(address)) this.#onceListed.add(address);
+    const onceListed = [...new Set([...listed, ...this.#onceListed])];
+    this.#onceListed = onceListed.filter((address, index) => index < ONCE_LISTED_MAX || this.#given.includes(address));
     this.#list = list;
     this.#version = list.version;
     this.#addresses = [...new Set([...this.#given, ...listed])];
@@ -272,7 +277,10 @@ export class KnownNodes {
     // A client that is starting has no reason to wait for this node rather than another.
     if (!isUntried && (await this.#rank(suspect, role)) === FIT) return;
     // The suspect gets a second chance and a head start, in case this process or its network has stalled.
-    const candidates = [suspect, ...this.#shuffled(this.#addresses.filter((address) => address !== suspect))];
+    // A node that has left the list comes last. It may be back, as in a rolling restart.
+    const candidates = [
+      ...new Set([suspect, ...this.#shuffled(this.#addresses.filter((address) => address !== suspect)), ...this.#onceListed]),
+    ];
     const decided = new AbortController();
     const ranks = await Promise.all(
       candidates.map(async (address, index) => {

@@ -8,8 +8,8 @@ const SERVERS_MAX = 100;
 export interface LastUse {
   readonly address: string;
   readonly list: NodeList | null;
-  /** The given URLs that any list so far has named. */
-  readonly onceListed: ReadonlySet<string>;
+  /** The URLs of that list and of earlier ones, newest first. */
+  readonly onceListed: readonly string[];
   readonly heardMs: number;
   /** `heardMs` means nothing on another clock. */
   readonly clock: ClientClock;

@@ -11,7 +11,7 @@ import json
 import os
 import ssl
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from ..tls import TlsOptions
 from .node_list import NodeList, parse_node_list
@@ -26,8 +26,8 @@ class KnownList:
     latest: NodeList | None = None
     #: The URL of a client's current node, and the monotonic time of its latest response.
     last_used: tuple[str, float] | None = None
-    #: The given URLs that any list so far has named. A node that has died is no longer in the latest.
-    once_listed: set[str] = field(default_factory=set)
+    #: The URLs of the latest list and of earlier ones, newest first. A node is not in the latest while it is down.
+    once_listed: tuple[str, ...] = ()
 
 
 _by_server: dict[str, KnownList] = {}

@@ -46,6 +46,8 @@ TRUST_SECONDS = 30.0
 CANCEL_SECONDS = 0.05
 UNAVAILABLE_STATUSES = (502, 503, 504)
 ADDRESSES_MAX = 1000
+#: How many listed URLs a client remembers, besides the given ones. That is two full lists.
+ONCE_LISTED_MAX = 16
 
 
 @dataclass
@@ -175,7 +177,8 @@ class Navigator:
 
     def _adopt(self, nodes: NodeList) -> None:
         self._own_list = nodes
-        self._known.once_listed.update(self._given.intersection(nodes.urls))
+        urls = dict.fromkeys((*nodes.urls, *self._known.once_listed))
+        self._known.once_listed = tuple(url for index, url in enumerate(urls) if index < ONCE_LISTED_MAX or url in self._given)
 
     def _expected_cluster(self, url: str) -> str | None:
         """Returns None if any cluster may serve a request at this URL."""
@@ -197,7 +200,7 @@ class Navigator:
 
     def _has_alternatives(self) -> bool:
         nodes = self._nodes()
-        return len(self._given) > 1 or (nodes is not None and len(nodes.urls) > 0) or self.current not in self._given
+        return len(self._given) > 1 or (nodes is not None and len(self._known.once_listed) > 0) or self.current not in self._given
 
     def _address(self, url: str) -> _Address:
         addresses = self._state.get().addresses
@@ -241,6 +244,8 @@ class Navigator:
         nodes = self._nodes()
         candidates = list(self._given.union(() if nodes is None else nodes.urls) - {url})
         system_random.shuffle(candidates)
+        # A node that has left the list may be back, as in a rolling restart.
+        candidates += [former for former in self._known.once_listed if former != url and former not in candidates]
         try:
             check = self._new_check(url, is_current=url == self.current)
             # A client that is starting has no reason to wait for this node rather than another.
