@@ -1,6 +1,7 @@
 """Uploading payloads, through the node and to an object store."""
 
 import asyncio
+import gzip
 import http.server
 import io
 import json
@@ -34,6 +35,16 @@ def test_each_kind_of_source_arrives_whole(stream, tmp_path):
         assert [stream.append_payload(source) for source in (DATA, b"", path, file, pipe)] == [0, 1, 2, 3, 4]
     found = [(record.payload.read(), record.payload.file_name) for record in stream.read()]
     assert found == [(DATA, None), (b"", None), (DATA, path.name), (DATA[10:], path.name), (b"piped", None)]
+
+
+def test_a_file_that_is_read_decompressed_loses_its_suffix(stream, tmp_path):
+    path = tmp_path / "rows.csv.gz"
+    path.write_bytes(gzip.compress(DATA))
+    with gzip.open(path) as file:
+        stream.append_payload(file)
+    stream.append_payload(path)
+    found = [(record.payload.read(), record.payload.file_name) for record in stream.read()]
+    assert found == [(DATA, "rows.csv"), (path.read_bytes(), "rows.csv.gz")]
 
 
 def test_a_group_gets_the_payload_of_a_topic_with_its_key_and_headers(pico, name):

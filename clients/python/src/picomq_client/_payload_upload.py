@@ -32,6 +32,8 @@ MISMATCH_CODES = ("BadDigest", "XAmzContentChecksumMismatch")
 TEMPORARY_STATUSES = (408, 409, 429, 500, 502, 503, 504)
 #: Only this call knows the object's key, so one that exists is from an earlier attempt. The append checks it.
 EXISTS_STATUS = 412
+#: These files are read decompressed, so the payload's name must not claim otherwise. Their modules are optional in a build of Python.
+DECOMPRESSED_SUFFIXES = {"GzipFile": ".gz", "BZ2File": ".bz2", "LZMAFile": ".xz", "ZstdFile": ".zst"}
 
 
 def upload_payload(
@@ -124,6 +126,7 @@ def _with_file_name(
         path = source if isinstance(source, os.PathLike) else getattr(source, "name", None)
         is_named = isinstance(path, str | os.PathLike) and FILE_NAME_HEADER not in dict(headers)
         file_name = os.fsencode(os.path.basename(path or "")).decode("utf-8", "replace") if is_named else ""
+        file_name = file_name.removesuffix(DECOMPRESSED_SUFFIXES.get(type(source).__name__, ""))
     elif not isinstance(file_name, str) or len(file_name.encode()) > FILE_NAME_BYTES_MAX:
         raise ValueError(f"file_name is {file_name!r}; pass a str of at most {FILE_NAME_BYTES_MAX} bytes, or an empty one for no name")
     return [*headers, (FILE_NAME_HEADER, file_name)] if file_name else headers
