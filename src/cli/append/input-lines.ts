@@ -2,8 +2,8 @@
 import { REQUEST_BYTES_DEFAULT } from "../../domain/limits.ts";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { LINE_FEED } from "../../lib/encoding/ascii.ts";
+import { compressionOf, MAGIC_BYTES } from "../../lib/encoding/compression-magic.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { compressionOf, MAGIC_BYTES } from "./compression.ts";
 import { InputDecoder, type InputEncoding } from "./input-encoding.ts";
 import { describeTooLong, InvalidInput } from "./invalid-input.ts";
 import { LineSplitter, LineTooLong } from "./line-splitter.ts";

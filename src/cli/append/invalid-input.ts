@@ -1,4 +1,4 @@
-import type { Compression } from "./compression.ts";
+import type { Compression } from "../../lib/encoding/compression-magic.ts";
 
 /** How a second run gets past invalid input. */
 export type InputRemedy =

@@ -4,10 +4,10 @@
  */
 import { isUtf8 } from "node:buffer";
 import type { Steps } from "../../../lib/async/work-queue.ts";
-import { CARRIAGE_RETURN, isJsonWhiteSpace, LINE_FEED, OPEN_BRACKET } from "../../../lib/encoding/ascii.ts";
+import { CARRIAGE_RETURN, CLOSE_BRACE, isJsonWhiteSpace, LINE_FEED, OPEN_BRACE, OPEN_BRACKET } from "../../../lib/encoding/ascii.ts";
 import { invalidBody, isPicoError } from "../../../lib/errors.ts";
 import { CHECK_ONLY, describeUnexpected, JsonScanner, STEP_BYTES } from "./json-scanner.ts";
-import { BYTE_ORDER_MARK, startOfJson } from "./json-split.ts";
+import { BYTE_ORDER_MARK, notUtf8, startOfJson } from "./json-split.ts";
 
 /** `number` counts from 1: the lines of the body, including blank ones, or else its values. */
 export type OnValue = (start: number, end: number, number: number) => void;
@@ -27,7 +27,9 @@ export function* findLines(body: Uint8Array, onValue: OnValue, isKnownValid?: Is
   let end = 0;
   const invalid = (at: number) => {
     const problem = describeUnexpected(body.subarray(start, end), at - start);
-    return invalidBody(`line ${number} is not JSON: ${problem}; put one whole JSON value on each line`);
+    const lacksLineEnds = body[at - 1] === CLOSE_BRACE && body[at] === OPEN_BRACE && !body.includes(LINE_FEED);
+    const cause = lacksLineEnds ? "; curl -d @FILE removes the line ends, so use --data-binary @FILE" : "";
+    return invalidBody(`line ${number} is not JSON: ${problem}; put one whole JSON value on each line${cause}`);
   };
   const scanner = new JsonScanner(body, 0, { ...CHECK_ONLY, invalid });
   let pauseAt = STEP_BYTES;
@@ -38,9 +40,7 @@ export function* findLines(body: Uint8Array, onValue: OnValue, isKnownValid?: Is
     end = lineFeed < 0 ? body.length : lineFeed;
     next = end + 1;
     if (end > start && body[end - 1] === CARRIAGE_RETURN) end -= 1;
-    if (!isAllUtf8 && !isUtf8(body.subarray(start, end))) {
-      throw invalidBody(`line ${number} is not UTF-8, as JSON must be; convert it from its encoding, such as UTF-16 or Latin-1, to UTF-8`);
-    }
+    if (!isAllUtf8 && !isUtf8(body.subarray(start, end))) throw notUtf8(body, `line ${number}`);
     if (skipSpace(body, start, end) < end) {
       if (isKnownValid?.(start, end, number) !== true) {
         scanner.restart(start, end);

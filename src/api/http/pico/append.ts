@@ -22,6 +22,7 @@ import { preconditionOf } from "../server/preconditions.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { PicoContext } from "./context.ts";
 import { readImpliedCreate } from "./create.ts";
+import { mayBeEmpty } from "./plain/framing.ts";
 import { readStamp } from "./queue-source.ts";
 import { picoAck, picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
@@ -59,11 +60,25 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
 
 function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppend, records: SentRecords): Promise<AppendResult> {
   if (records.length === 0 && !request.close) {
+    if (request.producer === null && request.matchTail === null && mayBeEmpty(exchange)) return appendNothing(context, request);
     throw invalidBody("body holds no record; send one, or Pico-Closed: true to close the stream");
   }
   return !(records instanceof PackedRecords) && hasTickets(records)
     ? submitWithPayloads(context, exchange, request, records)
     : appendAndFree(context, request, records);
+}
+
+async function appendNothing({ service }: PicoContext, { name, precondition }: UndecodedAppend): Promise<AppendResult> {
+  const info = await service.head(name);
+  precondition?.(info);
+  return {
+    kind: "appended",
+    startOffset: null,
+    nextOffset: info.nextOffset,
+    timestampMs: null,
+    isClosed: info.isClosed,
+    producerSeq: null,
+  };
 }
 
 async function submitWithPayloads(

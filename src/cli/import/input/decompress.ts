@@ -2,10 +2,10 @@
 
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
+import { compressionOf, MAGIC_BYTES } from "../../../lib/encoding/compression-magic.ts";
 import { findZstdFramingProblem, zstdInputOf } from "../../../lib/encoding/zstd-frame.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
-import { compressionOf, MAGIC_BYTES } from "../../append/compression.ts";
 import { InputFile, type MakeRoom } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
 

@@ -53,6 +53,12 @@ export function mayBeSplit({ mime, isFromShipper, split, fields }: PlainRequest)
   return split ?? (isJsonLinesMime(mime) || isFromShipper || fields !== null);
 }
 
+/** Whether a body without records succeeds, as the batch of a script that sends on a timer should. Other empty bodies are probably mistakes. */
+export function mayBeEmpty(exchange: Exchange): boolean {
+  const { mime, split } = readPlainRequest(exchange);
+  return split ?? isJsonLinesMime(mime);
+}
+
 /** `target` may be null only if it does not matter: if the parameter decides, or `mayBeSplit` is false. */
 export function framingOf(request: PlainRequest, target: AppendTarget | null): Framing {
   const isSplit = request.split ?? (target !== null && isSplitByDefault(request, target));

@@ -81,6 +81,16 @@ describe.each([
     expect((await bodiesOf(url)).sort()).toEqual([...EVENTS]);
   });
 
+  test("accepts an empty batch, unless it has a producer's sequence", async () => {
+    const url = await newStream({ ...JSON_TYPE, ...shape });
+    for (const body of ["", "\n\r\n"]) expect((await post(url, body)).status).toBe(200);
+    for (const body of ["", "[]"]) expect((await post(`${url}?split=true`, body, JSON_TYPE)).status).toBe(200);
+    const producer = { ...LINES_TYPE, "pico-producer-id": "p", "pico-producer-epoch": "0", "pico-producer-seq": "0" };
+    for (const headers of [JSON_TYPE, producer]) expect(await refusalOf(post(url, "", headers))).toStartWith("400 body holds no record");
+    expect((await post(`${url}-missing`, "")).status).toBe(404);
+    expect(await bodiesOf(url)).toEqual([]);
+  });
+
   test("stores nothing of a body that is refused, and names the cause", async () => {
     const url = await newStream({ ...JSON_TYPE, ...shape });
     expect(await refusalOf(post(url, `${LINES}\n{"page"}`))).toStartWith('400 line 4 is not JSON: unexpected "}"');
@@ -92,7 +102,9 @@ describe.each([
     expect(await refusalOf(future)).toMatch(/^400 the event time 2999-\S+ of line 4 is more than 3600000 ms ahead/);
     expect(await refusalOf(post(`${url}?split=true`, `${LINES}\n{"page"}`, JSON_TYPE))).toMatch(/^400 body is not JSON: .*, in line 4$/);
     expect(await refusalOf(post(url, "1\n".repeat(10_001)))).toStartWith("413 body has more than 10000 lines");
-    expect(await refusalOf(post(url, "\n\r\n"))).toStartWith("400 body holds no record");
+    expect(await refusalOf(post(url, EVENTS.join("")))).toMatch(/^400 line 1 is not JSON: .*--data-binary/);
+    expect(await refusalOf(post(url, gzipSync(LINES)))).toEndWith("add the header Content-Encoding: gzip");
+    expect(await refusalOf(post(`${url}?split=true`, zstdCompressSync(ARRAY), JSON_TYPE))).toEndWith("Content-Encoding: zstd");
     const compressed = gzipSync(LINES.repeat(10_000));
     expect(await refusalOf(post(url, compressed, { ...LINES_TYPE, "content-encoding": "gzip" }))).toMatch(/^413 .*decoded size/);
     expect(await bodiesOf(url)).toEqual([]);
