@@ -8,8 +8,11 @@ import { utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
+import { streamNamesOf } from "../../services/export/iceberg/table-names.ts";
 import { type DropResult, type StoredTable, type StoredTables, TABLE_ID_MAX } from "../../wire/tables.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
+import { unlessDenied } from "../connection/credential.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
@@ -17,6 +20,7 @@ import { unsupported } from "../framework/format-error.ts";
 import { printNote } from "../framework/print-note.ts";
 import { promptYesOrNo } from "../framework/prompt-yes-or-no.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { parseTableName } from "./table-name.ts";
 
 const STATE_TEXTS: Readonly<Record<StoredTable["state"], string>> = {
   current: "the table",
@@ -50,9 +54,10 @@ export const TOPIC_DROP_TABLE_COMMAND: CommandDefinition = {
     const settings = await readClientSettings(values, self);
     if (settings.protocol === "ds") throw unsupported("Durable Streams cannot drop a table; use --protocol pico");
     const transport = new Transport(toClientOptions(settings), picoError);
-    const path = `/_sys/tables${pathOf(name)}`;
+    const path = tablesPathOf(name);
 
     const table = selectTable(name, await request<StoredTables>(transport, "GET", path), id);
+    if (table === null || table.state === "dropped") await rejectTableName(transport, operands[0] ?? "");
     if (table !== null) {
       await confirm(call, `Delete ${STATE_TEXTS[table.state]} of ${name}, with ${describeContent(table)}, permanently?`);
       const result = await request<DropResult>(transport, "DELETE", `${path}?id=${table.id}`);
@@ -63,6 +68,21 @@ export const TOPIC_DROP_TABLE_COMMAND: CommandDefinition = {
     return 0;
   },
 };
+
+function tablesPathOf(name: string): string {
+  return `/_sys/tables${pathOf(name)}`;
+}
+
+/** Throws `settings` if the operand is the name of another stream's table, which the user would otherwise believe to be gone. */
+async function rejectTableName(transport: Transport, operand: string): Promise<void> {
+  const tableName = operand.includes("/") ? null : parseTableName(operand);
+  const [name] = tableName === null ? [] : streamNamesOf(tableName);
+  if (name === undefined) return;
+  const { tables = [] } = (await unlessDenied(request<StoredTables>(transport, "GET", tablesPathOf(name)))) ?? {};
+  if (tables.every(({ state }) => state === "dropped")) return;
+  const remedy = `pass the stream's name, as in pico topic drop-table ${shellQuote(name)}`;
+  throw new PicoError("settings", `${operand} is the table of ${name}; ${remedy}`, { flag: "STREAM" });
+}
 
 async function request<Document>(transport: Transport, method: "GET" | "DELETE", path: string): Promise<Document> {
   const { body } = await transport.request({ method, path, isRepeatable: true, signal: undefined });

@@ -1,4 +1,5 @@
 /** A topic's settings as `pico topic describe` and `pico topic set` print them. */
+
 import type { FilesSettings } from "../../client/core/stream/files.ts";
 import type { TopicSettings } from "../../client/topic/settings.ts";
 import { formatColumns } from "../../services/export/formats/column-list.ts";
@@ -14,6 +15,7 @@ import {
 import { describeSettings, sectionsInUse } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { describeShape } from "../output/stream-lines.ts";
+import { formatTableName } from "./table-name.ts";
 
 /** Uses the names and values of the flags that change the settings. */
 export function settingsLines(name: string, settings: TopicSettings): readonly string[] {
@@ -43,11 +45,6 @@ function filesLines(settings: FilesSettings): readonly string[] {
     ...(misfitCounts.length === 0 ? [] : [`files-misfits=${toPlainLine(misfitCounts.join(","))}`]),
     ...(error === null ? [] : [`files-error=${toPlainLine(error)}`]),
   ];
-}
-
-/** A part with a dot is quoted as in SQL, or it would read as two. */
-function formatTableName(parts: readonly string[]): string {
-  return parts.map((part) => (/[."]/.test(part) ? `"${part.replaceAll('"', '""')}"` : part)).join(".");
 }
 
 /** Has the bounds and the policy only for an elastic topic. */

@@ -85,3 +85,17 @@ test("the retention of a table is repeated in words, shown, and takes no unit", 
   }
   expect(await pico("topic set /kept --table-retention-days none")).not.toContain("table-retention");
 });
+
+test.each([
+  ["/w/a", "w.a"],
+  ["/top", "default.top"],
+  ["/w/b.c", 'w."b.c"'],
+])("the name of the table of %s is refused, and the error names the stream", async (name, table) => {
+  await makeTable(name);
+  expect(await pico(`topic describe ${name}`)).toContain(`files-table=${table}\n`);
+  const result = await pico(`topic drop-table ${table} --yes`);
+  expect([result[0], result]).toEqual(["2", expect.stringContaining(`is the table of ${name}; pass the stream's name`)]);
+  expect(await statesOf(name)).toEqual(["current"]);
+  expect(await pico(`topic drop-table ${name} --yes`)).toEndWith("dropped=true\n");
+  expect(await pico(`topic drop-table ${table} --yes`)).toBe("0 dropped=false\n");
+});
