@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { parseTimeParameter } from "../../src/api/http/pipeline/relative-position.ts";
 import { parseTime } from "../../src/cli/streams/read-flags.ts";
 import { compileComparison } from "../../src/services/search/condition-order.ts";
-import { converterOf, parseEarlyEpoch } from "../../src/services/values/column-values.ts";
+import { converterOf } from "../../src/services/values/column-values.ts";
 import { toEventTimeMs } from "../../src/wire/event-time.ts";
 
 const NOON = "2030-01-31T12:00:00Z";
@@ -48,7 +48,3 @@ test.each(["2030-01-31T12:00:00", "2030-01-31 12:00 CST", "2030-02-30T12:00:00Z"
     expect(column(text)).toBeNull();
   },
 );
-
-test("digits that look like a date are not taken for a time in 1970", () => {
-  expect([parseEarlyEpoch("20270105"), parseEarlyEpoch("86400")?.microseconds]).toEqual([null, 86_400_000_000n]);
-});

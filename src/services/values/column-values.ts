@@ -14,7 +14,7 @@ import {
 } from "../../domain/typed-column.ts";
 import { DECIMAL, digitsOf, scaleDigits } from "../../lib/encoding/decimal-text.ts";
 import { hasHalfSurrogate, unquote } from "../../lib/encoding/json-text.ts";
-import { EPOCH_UNITS, hasTimeOfDay, parseInstant, parseTimeText } from "../../wire/time-parser.ts";
+import { hasTimeOfDay, parseInstant, parseTimeText } from "../../wire/time-parser.ts";
 import { quoteNotFinite } from "./json-body.ts";
 
 /** A timestamp is a bigint of microseconds since 1970, a date a number of days, a decimal a bigint without its point, and JSON is text. */
@@ -24,7 +24,6 @@ const LONG_MAX = 2n ** 63n - 1n;
 /** The most digits with which programs print a double. */
 const PRINTED_DOUBLE_DIGITS = 17;
 const DAY_MICROSECONDS = 86_400_000_000n;
-const YEAR_ONE_MICROSECONDS = -62_135_596_800e6;
 const INTEGER = /^[+-]?\d{1,40}$/;
 const FINER_THAN_MICROSECONDS = /[.,]\d{6}0*[1-9]/;
 
@@ -86,6 +85,11 @@ export function isBlank(json: string): boolean {
   return /^" *"$/.test(json);
 }
 
+/** Whether the value is the number 0, also in a string. */
+export function isZero(json: string): boolean {
+  return toDouble(json) === 0;
+}
+
 function hasSameDigits(left: string, right: string): boolean {
   return digitsOf(left)?.digits === digitsOf(right)?.digits;
 }
@@ -120,22 +124,6 @@ function scale(text: string, power: number, mustBeExact: boolean): bigint | null
   const places = Math.max(0, number.point + power);
   if (places > DECIMAL_PRECISION_MAX || (mustBeExact && number.digits.length > places)) return null;
   return scaleDigits(number, power);
-}
-
-/**
- * Reads a number that is too small for `parseEpoch`, in the largest unit that gives a time from the year 1 to 2286. Programs write such
- * numbers for a time that is not set. Nanoseconds are left out, because the ticks of .NET would pass for them.
- */
-export function parseEarlyEpoch(
-  text: string,
-): { readonly microseconds: bigint; readonly unit: (typeof EPOCH_UNITS)[number]["name"] } | null {
-  // Digits such as 20300131 are far more likely a date than a time in 1970.
-  if (parseTimeText(text)?.lastPart === "day") return null;
-  const value = Number(text);
-  const unit = EPOCH_UNITS.find(({ name, end, power }) => name !== "ns" && value < end && value * 10 ** power >= YEAR_ONE_MICROSECONDS);
-  if (unit === undefined) return null;
-  const microseconds = scale(text, unit.power, false);
-  return microseconds === null ? null : { microseconds, unit: unit.name };
 }
 
 /** Digits alone, such as 20300131, may as well be an id. */

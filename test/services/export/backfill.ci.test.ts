@@ -476,3 +476,28 @@ test.each(["turned off", "lost"])("a row that keeps its JSON is a misfit in @typ
   expect(await column(stage, "type")).toEqual([null, null, "Person", null]);
   expect(await stage.status()).toMatchObject({ misfits: { kind: 2, amount: 0, type: 2 } });
 });
+
+test.each([23.99, true])("a new column leaves the values of one that now takes another field, in which the row has %p", async (gross) => {
+  using stage = await startTableStage();
+  await stage.setColumns("n:decimal(12,2)");
+  await stage.append({ n: 19.99, gross, m: 1 });
+  await stage.flush();
+  const before = await column(stage, "n");
+  await stage.setColumns("n=gross:decimal(12,2)");
+  await stage.setColumns("n=gross:decimal(12,2),m:long");
+  await finish(stage);
+  expect(before).not.toEqual([null]);
+  expect([await column(stage, "n"), await column(stage, "m")]).toEqual([before, [1n]]);
+  expect((await stage.status())?.misfits).toEqual({ n: 0, m: 0 });
+});
+
+test("no wider type is advised for a value from a column's earlier field, which a backfill could not bring back", async () => {
+  using stage = await startTableStage();
+  await stage.setColumns("n:decimal(12,2)");
+  await stage.append({ n: 19.99 });
+  await stage.flush();
+  await stage.setColumns("n=gross:decimal(12,2)");
+  await stage.setColumns("n=gross:long", true);
+  await finish(stage);
+  expect(await stage.status()).toMatchObject({ misfits: { n: 1 }, columnNotes: [{ column: "n", kind: "misfits", remedies: [] }] });
+});

@@ -252,10 +252,7 @@ test("plain files do not wait for the backfill of the table that they have repla
 });
 
 test.each<[ColumnType, string[], string, unknown[]]>([
-  ["timestamp", ["1790000000000", "12345"], "timestamptz", [12_345_000_000n, 1_790_000_000_000_000n]],
-  ["timestamp", ["-62135596800", "-62135596800000"], "timestamptz", [-62_135_596_800_000_000n, -62_135_596_800_000_000n]],
-  ["timestamp", ["157766400000", '"5000"'], "timestamptz", [157_766_400_000_000n, 5_000_000_000n]],
-  ["timestamp", ["0", "-1"], "timestamptz", [-1_000_000n, 0n]],
+  ["timestamp", ["1790000000000", "0"], "timestamptz", [0n, 1_790_000_000_000_000n]],
   ["long", ['"21"', '"0.30000000000000004"'], "double", [0.30000000000000004, 21]],
   ["double", ['"19.989999999999998"', '"123456789012345680000"'], "double", [123456789012345680000, 19.99]],
   ["double", ["1.5", '"123456789012345678901"'], "string", ["1.5", "123456789012345678901"]],
@@ -274,6 +271,10 @@ test.each<[ColumnType, string, string]>([
   ["date", '"2030-01-31"', "0"],
   ["timestamp_ntz", '"2030-01-31T12:00:00"', "0"],
   ["timestamp", "1790000000", "1e30"],
+  ["timestamp", "1790000000", "20270105120000"],
+  ["timestamp", "1790000000", "20270105"],
+  ["timestamp", "1790000000", "1234.5"],
+  ["timestamp", "1790000000", "-1"],
   ["timestamp", "1790000000", "640000000000000000"],
 ])("a guessed %s with %s keeps its type, and has a misfit for %s", async (type, good, stray) => {
   using stage = await startTableStage();

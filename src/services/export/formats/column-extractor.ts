@@ -6,7 +6,7 @@ import { unquote } from "../../../lib/encoding/json-text.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
 import { jsonOfValue } from "../../values/column-json.ts";
-import { type ColumnValue, type Converter, converterOf, isBlank, isKeptAsDouble, parseEarlyEpoch } from "../../values/column-values.ts";
+import { type ColumnValue, type Converter, converterOf, isBlank, isKeptAsDouble, isZero } from "../../values/column-values.ts";
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
 import { addMarksOfTime, type ColumnMarks, type Mark, marksOfMisfit } from "./column-marks.ts";
@@ -148,8 +148,11 @@ function convertFormerValue(slot: Slot, earlierValues: (columnId: number) => Sto
     if (earlier === null) continue;
     const json = jsonOfValue(type, earlier);
     const value = slot.convert(json);
-    if (value === null && !isBlank(json)) noteMisfit(slot, json);
-    return value;
+    if (value !== null || isBlank(json)) return value;
+    // A column that widens does so before the value is lost. For another, a wider type would be bad advice, because the body lacks the field.
+    if (slot.column.autoWiden) noteMisfit(slot, json);
+    else countMisfit(slot, ["other"]);
+    return null;
   }
   return null;
 }
@@ -197,15 +200,9 @@ function valueIn(
   { start, end, isIrregular }: FieldRange,
 ): ColumnValue | null {
   const value = (isIrregular ? null : commonValue(type, text, start, end)) ?? convert(text.slice(start, end));
-  if (value === null) return type === "timestamp" && autoWiden ? earlyTimeIn(text.slice(start, end), marks) : null;
+  // Programs write 0 for a time that is not set. Unlike any other small number, it is the same time in every unit.
+  if (value === null) return type === "timestamp" && autoWiden && isZero(text.slice(start, end)) ? 0n : null;
   if (type === "double" && autoWiden && !isKeptAsDouble(unquote(text.slice(start, end)))) return null;
   if (type === "timestamp") addMarksOfTime(marks, text, start, end);
   return value;
-}
-
-function earlyTimeIn(json: string, marks: Set<Mark>): bigint | null {
-  const time = parseEarlyEpoch(unquote(json));
-  if (time === null) return null;
-  if (time.microseconds !== 0n) marks.add(`unit-${time.unit}`);
-  return time.microseconds;
 }

@@ -8,7 +8,7 @@
  * | `quoted` | a number in a string that did not fit a column of numbers without `autoWiden` |
  * | `text` | another string that did not fit |
  * | `nested` | an object or an array that did not fit |
- * | `other` | any other misfit in a JSON object, such as a boolean, or a value at which the column's path ends early |
+ * | `other` | any other misfit in a JSON object, such as a boolean, a value at which the column's path ends early, or one that only the column had |
  * | `body` | a body that could not be read as a JSON object |
  * | `payload` | a record that refers to a payload, whose content is not exported |
  * | `unit-s`, `unit-ms`, `unit-us`, `unit-ns` | a number that it has read as a time in this unit |

@@ -16,7 +16,7 @@ import { unquote, visitMembers } from "../../../lib/encoding/json-text.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { parseEpoch } from "../../../wire/time-parser.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
-import { holdsExactly, isBlank, suitsDouble } from "../../values/column-values.ts";
+import { holdsExactly, isBareNumber, isBlank, isKeptAsDouble, suitsDouble } from "../../values/column-values.ts";
 import { jsonOf } from "../../values/json-body.ts";
 import { defaultColumnName, PATH_BYTES_MAX } from "./column-list.ts";
 
@@ -220,7 +220,14 @@ function typeOf(path: string, sample: readonly string[]): ColumnType {
   const name = path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
   const wholeType = ID_NAME.test(name) ? "long" : WIDE_WHOLE_TYPE;
   const candidates = [...timeTypesOf(name, values), ...numberTypesOf(values, hasNotFinite, wholeType)];
-  return candidates.find((type) => values.every((json) => (type === "double" ? suitsDouble(json) : holdsExactly(type, json)))) ?? "string";
+  return candidates.find((type) => values.every((json) => suits(type, json))) ?? "string";
+}
+
+function suits(type: ColumnType, json: string): boolean {
+  if (type === "double") return suitsDouble(json);
+  // A double is too coarse for today's nanoseconds, so what it prints beyond the microseconds is mostly its rounding error.
+  const isPrintedDouble = type === "timestamp" && isBareNumber(json) && json.includes(".") && isKeptAsDouble(json);
+  return isPrintedDouble || holdsExactly(type, json);
 }
 
 /** A string of digits stays a string, because it may be a code such as 007. */

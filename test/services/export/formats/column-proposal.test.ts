@@ -186,3 +186,12 @@ test("a field is not given the name that a standard column may need", () => {
   const { columns } = proposeColumns([Buffer.from('{"key":"a","pico_key":"b"}')], []);
   expect(columns.map(({ name }) => name)).toEqual(["key", "pico_key_2"]);
 });
+
+test.each([
+  ["1799514569.7465184", "timestamp"],
+  ["1799514569746.5183", "timestamp"],
+  ["1799514569.746518412", "decimal(38,9)"],
+  ["1799514569746518412", "decimal(29,9)"],
+])("the time %s gets the type %s, because only the last digits of a double may be dropped", (value, type) => {
+  expect(formatColumns(proposeColumns([Buffer.from(`{"date":${value}}`)], []).columns)).toBe(`date:${type}`);
+});
