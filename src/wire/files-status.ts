@@ -1,14 +1,15 @@
 /** What the export of files reports about its progress, for both the server and the client. */
 
-/** Says that a typed column has lost values, become text, or guessed the unit of a time. */
+/** Says that a typed column has lost values, become text, guessed the unit of a time, or has no value at all. */
 export interface ColumnNote {
   /** The column's name, or null for the kind `bodies`, which concerns all columns. */
   readonly column: string | null;
   /**
    * `misfits` means that values did not fit the column, `bodies` that bodies are payloads or could not be read as JSON objects,
    * `timeUnit` that the column has read numbers as times, and `text` that a column of numbers has been widened to `string`.
+   * `empty`, which only a flush reports, means that the column is null in every row of the table.
    */
-  readonly kind: "misfits" | "bodies" | "timeUnit" | "text";
+  readonly kind: "misfits" | "bodies" | "timeUnit" | "text" | "empty";
   readonly message: string;
   /**
    * Commands for a POSIX shell, each with what it is for. The first is the usual one. There is none unless a wider type holds the misfits
@@ -36,7 +37,7 @@ export interface FilesStatus {
   readonly error: string | null;
   /** Present if there are typed columns: how many values did not fit each of them. */
   readonly misfits?: Readonly<Record<string, number>>;
-  /** Present if a typed column has misfits, has become text, or has guessed the unit of a time. */
+  /** Present if a typed column has misfits, has become text, has guessed the unit of a time, or is empty. */
   readonly columnNotes?: readonly ColumnNote[];
   /** Present if typed columns have taken standard names: the standard columns that are called `pico_NAME` instead. */
   readonly prefixedColumns?: readonly string[];

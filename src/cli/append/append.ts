@@ -14,6 +14,7 @@ import { PARTITION_FLAG, readPart } from "../streams/part-flags.ts";
 import { AppendAcks } from "./acks.ts";
 import { appendFile } from "./append-file.ts";
 import { appendTombstone } from "./append-tombstone.ts";
+import { ArrayCheck } from "./array-check.ts";
 import { AppendHints } from "./hints.ts";
 import { ENCODING_FLAG, INPUT_ENCODINGS } from "./input-encoding.ts";
 import { RECORD_FLAGS, readRecordFlags } from "./record-flags.ts";
@@ -31,7 +32,7 @@ export const APPEND_COMMAND: CommandDetails = {
       "that arrive faster than the server responds are batched. The line ending is not part of the record, and is optional on the last " +
       "line. Memory use is bounded for any input size.",
     "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines are skipped, " +
-      "and anything else stops the command with its line number.",
+      "and anything else stops the command with its line number. So does an array, if the stream has typed columns and no queue.",
     "With --key-field or --event-time-field, the input is read as JSON on a stream of any type, and a value without that field stops the command. " +
       "To let a field be absent or null, end its name with a question mark.",
     'Acknowledgements go to stderr, for example "start=0 next=1": the position of the first record, and the position after the last. ' +
@@ -97,7 +98,8 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
   const acks = new AppendAcks(self, batchRecordsMax);
-  const stream = openStream(settings, name, new OutageNotice(self, readRetryMs(values), acks.progress), readPart(values));
+  const notice = new OutageNotice(self, readRetryMs(values), acks.progress);
+  const stream = openStream(settings, name, notice, readPart(values));
   const stopping = new AbortController();
   const options: LineOptions = {
     contentType,
@@ -120,6 +122,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
     time,
     allowsEmptyRecords: isPico,
     refusesCarriageReturnEndings: true,
+    ...(isPico && { arrayCheck: new ArrayCheck(settings, name, notice) }),
     hints,
     acks,
     open,

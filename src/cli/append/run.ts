@@ -13,6 +13,7 @@ import type { LineProducer, LineTarget } from "../connection/stream-client.ts";
 import { describeError, remedyOf } from "../framework/format-error.ts";
 import type { DataInput } from "../framework/program-process.ts";
 import type { AppendAcks } from "./acks.ts";
+import type { ArrayCheck } from "./array-check.ts";
 import type { AppendHints } from "./hints.ts";
 import { CLI_LINE_BYTES_MAX, InputLines, type InputOptions } from "./input-lines.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
@@ -52,6 +53,8 @@ export interface AppendRunOptions extends InputOptions {
   readonly acks: Pick<AppendAcks, "count" | "next" | "recordRead">;
   /** Whether to refuse text that has carriage returns but no line feed, as Excel's "CSV (Macintosh)" does. @default false */
   readonly refusesCarriageReturnEndings?: boolean;
+  /** @default an array is a record like any other */
+  readonly arrayCheck?: ArrayCheck;
   /** Changes a line before it is used, or returns null to skip it. */
   readonly cleanLine?: (line: Uint8Array) => Uint8Array | null;
   /** Called for the first line, so empty input sends no request. */
@@ -142,6 +145,12 @@ export class AppendRun {
       const what = record.length === 0 ? "is empty" : "has an empty array";
       throw new InvalidInput(`line ${lastLine} ${what}: Durable Streams has no empty records`, { kind: "skip", lastLine });
     }
+    const { arrayCheck } = this.#options;
+    if (arrayCheck?.appliesTo(record) !== true) return this.#writeRecord(producer, record, firstLine, lastLine);
+    return this.#unlessFailed(() => arrayCheck.check(firstLine)).then(() => this.#writeRecord(producer, record, firstLine, lastLine));
+  }
+
+  #writeRecord(producer: LineProducer, record: Uint8Array, firstLine: number, lastLine: number): Promise<void> {
     const source = this.#options.key;
     const key = "field" in source ? keyOfValue(utf8Decoder.decode(record), source.field, { firstLine, lastLine }) : source.fixed;
     const { time = NO_TIME } = this.#options;

@@ -24,7 +24,7 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
   description: [
     "For a stream or topic with --files. Returns once every acknowledged record is in a file, or in a snapshot of the table, and prints their directory.",
     "Fails with the cause if the export is failing, or if it has not caught up after about ten minutes. The export continues either way.",
-    "It also waits up to 20 seconds for the new columns of a small table. It says on stderr if a backfill is still running, or if values did not fit a typed column.",
+    "It also waits up to 20 seconds for the new columns of a small table. It says on stderr if a backfill is still running, if values did not fit a typed column, or if a column of a table is null in every row.",
   ],
   operands: [STREAM_OPERAND],
   flags: [defineCallFlag("--json", null, "print the location, the number of files and the lag as a JSON object", null)],
@@ -37,8 +37,7 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
     const client = await readClientSettings(values, self);
     const status = await flush(client, name, values);
     await printLines(self, [values.isOn("--json") ? JSON.stringify(status) : status.location]);
-    // A body that is not JSON stays in its row for good, and no column could change that. The log and `pico topic describe` report it.
-    printColumnNotes({ self, values }, status.columnNotes?.filter(({ kind }) => kind !== "bodies") ?? []);
+    printColumnNotes({ self, values }, status.columnNotes ?? []);
     if (status.backfill !== undefined) printNote(self, describeBackfill(name, status.backfill, values));
     return 0;
   },

@@ -53,11 +53,15 @@ test("a new column starts a backfill, and says so, unless that is turned off", a
   );
 });
 
-test("a flush names the unit of a time that was guessed before it, and leaves out bodies that are not JSON", async () => {
+test("a flush names the unit of a time that was guessed before it, and reports bodies that are not JSON", async () => {
   await pico("create /times --files iceberg --columns at:timestamp,page:string");
-  await pico("append /times", { input: '{"at":1896000000000}\nhello\n' });
+  await pico("append /times", { input: '{"at":1896000000000,"page":"/"}\nhello\n' });
   await new PicoClient({ url: node.pico }).topic("/times").flushFiles();
-  expect(await pico("topic flush /times")).toBe("pico: the column at (timestamp) reads numbers as milliseconds since 1970\n");
+  expect((await pico("topic flush /times")).split("\n")).toEqual([
+    "pico: the column at (timestamp) reads numbers as milliseconds since 1970",
+    expect.stringContaining("could not be read as JSON objects"),
+    "",
+  ]);
   expect(await pico("topic describe /times")).toContain("could not be read as JSON objects");
 });
 
@@ -157,3 +161,32 @@ test("the advice for auto without records keeps the names of the fields", async 
   await pico("append /empty", { input: '{"key":"a"}\n' });
   expect(await pico(command.slice("pico ".length))).toContain("so query the standard column as pico_key");
 });
+
+test("a flush names a column that is null in every row, until it has a value", async () => {
+  await pico("create /typo --content-type application/json --files iceberg --columns cents:long");
+  expect(await pico("topic flush /typo")).toBe("");
+  await pico("append /typo", { input: '{"cents":1999}\n' });
+  await pico("topic flush /typo");
+  await pico("topic set /typo --columns cnets:long");
+  expect(await pico("topic flush /typo")).toBe(
+    'pico: the column cnets (long) is null in every row; check that the bodies have the field "cnets"\n',
+  );
+  await pico("append /typo", { input: '{"cnets":1}\n' });
+  expect(await pico("topic flush /typo")).toBe("");
+});
+
+test.each(["--content-type application/json", "--content-type application/json -p 2", "--content-type text/plain"])(
+  "an append stops at an array that would be a row of nulls, with %s",
+  async (flags) => {
+    const name = `/array${flags.replace(/\W/g, "")}`;
+    const input = '{"n":0}\n [{"n":1},{"n":2}]\n';
+    await pico(`create ${name} ${flags}`);
+    await pico(`append ${name}`, { input });
+    await pico(`topic set ${name} --columns n:long`);
+    expect(await pico(`append ${name}`, { input, exitCode: 1 })).toMatch(/line 2 has a JSON array, .* jq -c .*; 1 (value|line) is durable/);
+    if (flags.endsWith("plain")) await pico(`append ${name}`, { input: "[info] started\n" });
+    const body = JSON.stringify({ source: name });
+    await fetch(`${node.pico}/_sys/queues${name}`, { method: "PUT", headers: { "content-type": "application/json" }, body });
+    await pico(`append ${name}`, { input });
+  },
+);

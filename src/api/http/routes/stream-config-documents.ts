@@ -22,7 +22,7 @@ const MEMBERS = {
 
 const ColumnNote = t.Object({
   column: t.Union([t.String(), t.Null()], { description: "Null for bodies that are not JSON objects, which concern all columns" }),
-  kind: t.Union([t.Literal("misfits"), t.Literal("bodies"), t.Literal("timeUnit"), t.Literal("text")]),
+  kind: t.Union([t.Literal("misfits"), t.Literal("bodies"), t.Literal("timeUnit"), t.Literal("text"), t.Literal("empty")]),
   message: t.String(),
   remedies: t.Array(t.Object({ purpose: t.String(), command: t.String({ description: "For a POSIX shell" }) }), {
     description: "The first is the usual one. There is none unless a wider type holds the misfits and every value that fits today",

@@ -130,7 +130,7 @@ const flush = route({
   async handle({ context, exchange, params: { name }, respond }) {
     findTopic(context, exchange, name);
     await context.files.flush(name, AbortSignal.any([exchange.request.signal, context.stopping]));
-    return respond(200, filesMembers(await context.files.status(name, exchange.grant?.namePrefix)));
+    return respond(200, filesMembers(await context.files.statusAfterFlush(name, exchange.grant?.namePrefix)));
   },
 });
 

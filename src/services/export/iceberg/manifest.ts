@@ -1,7 +1,7 @@
 /** A manifest, which lists data files with their statistics (https://iceberg.apache.org/spec/#manifests). */
 import { equalBytes } from "../../../lib/bytes.ts";
 import type { ColumnStatistics, FileStatistics } from "../formats/parquet-input.ts";
-import { type AvroReader, AvroWriter, decodeContainer, encodeContainer, field, optionalField, record } from "./avro.ts";
+import { AvroReader, AvroWriter, decodeContainer, encodeContainer, field, optionalField, record } from "./avro.ts";
 import { DAY_FIELD, type TableSchema } from "./table-schema.ts";
 
 export interface DataFile {
@@ -97,6 +97,16 @@ export function withoutMetrics(file: DataFile): DataFile {
 
 export function hasMetrics({ metrics }: DataFile): boolean {
   return !equalBytes(metrics.countsAndBounds, NO_METRICS.countsAndBounds);
+}
+
+/** By the id of the column. */
+export function nullCountsOf({ metrics }: DataFile): Map<number, number> {
+  const reader = new AvroReader(metrics.countsAndBounds);
+  // The counts of values come first.
+  readMaps(reader, 1);
+  const counts = new Map<number, number>();
+  reader.present().array(() => counts.set(reader.long(), reader.long()));
+  return counts;
 }
 
 export function encodeManifest(entries: readonly ManifestEntry[], schema: TableSchema): Uint8Array {

@@ -94,6 +94,12 @@ export function textNote({ name }: TypedColumn): ColumnNote {
   return { column: name, kind: "text", message, remedies: [] };
 }
 
+/** For a column that is null in every row of a table, as it is if its field is mistyped. */
+export function emptyNote({ name, type, path }: TypedColumn): ColumnNote {
+  const message = `the column ${name} (${type}) is null in every row; check that the bodies have the field ${JSON.stringify(path)}`;
+  return { column: name, kind: "empty", message, remedies: [] };
+}
+
 function describeKeptBodies({ prefixed }: ExportedColumns): string {
   return `their rows still have the whole body, in the column ${exportedName("value", prefixed)}`;
 }
