@@ -2,7 +2,7 @@
  * Reads each committed version of a table as an engine would. It must have every row of the version before it, unchanged, and no row
  * twice. Every file of its snapshots must exist, and must not be deleted while the version is the current one.
  *
- * Rows may leave only in a `delete` snapshot of a table that has had a retention, and never return. A dropped table must lose all its files.
+ * Rows may leave only in a snapshot that adds none, of a table that has had a retention, and never return. A dropped table must lose all its files.
  */
 import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
 import { streamDirectory } from "../../../src/services/export/formats/paths.ts";
@@ -107,7 +107,13 @@ export class TableChecker {
     }
     const previous = this.#versions.get(scopeId);
     const expired = new Set(previous?.expired);
-    const isExpiry = snapshots.at(-1)?.summary.operation === "delete" && this.#expiringScopeIds.has(scopeId);
+    const last = snapshots.at(-1);
+    // A snapshot that also changes a column is an `overwrite` without a parent, so that no reader skips it.
+    const isRemovalWithNewColumns =
+      last?.summary.operation === "overwrite" &&
+      last["parent-snapshot-id"] === undefined &&
+      entries.every(({ status, snapshotId }) => status !== "added" || snapshotId !== last["snapshot-id"]);
+    const isExpiry = (last?.summary.operation === "delete" || isRemovalWithNewColumns) && this.#expiringScopeIds.has(scopeId);
     for (const position of expired) world.check(!rows.has(position), () => `${key} has the expired row ${position} again`);
     for (const [position, row] of previous?.rows ?? []) {
       if (isExpiry && !rows.has(position)) expired.add(position);
