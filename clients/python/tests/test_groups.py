@@ -282,18 +282,18 @@ def test_the_loop_outlasts_a_restart_of_its_node(own_node):
     client = Client(own_node.url, retry_for=0)
     client.stream("/restarts").append("before", create=True)
     texts = []
-    with client.group("readers").consume("/restarts") as consumer:
-        for record in consumer:
-            texts.append(record.text)
-            if record.text == "before":
-                own_node.stop()
-                restart = threading.Thread(target=lambda: own_node.start().request("POST", "/restarts", body="after"))
-                restart.start()
-            else:
-                consumer.stop()
-    restart.join()
-    assert texts == ["before", "after"]
-    assert client.group("readers").offsets() == {"/restarts": 2}
+    # The node may be set to die with the thread that has started it, so that thread lasts until the end of the test.
+    with ThreadPoolExecutor(1) as restarter:
+        with client.group("readers").consume("/restarts") as consumer:
+            for record in consumer:
+                texts.append(record.text)
+                if record.text == "before":
+                    own_node.stop()
+                    restarter.submit(lambda: Client(own_node.start().url).stream("/restarts").append("after"))
+                else:
+                    consumer.stop()
+        assert texts == ["before", "after"]
+        assert client.group("readers").offsets() == {"/restarts": 2}
 
 
 def test_reset_moves_a_group_without_members(group, stream):

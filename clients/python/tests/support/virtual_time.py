@@ -50,6 +50,9 @@ class VirtualTime:
                 self._now = max(self._now, waiter.deadline)
             self._waiters.remove(waiter)
             waiter.task.switch()
+        # The garbage collector would otherwise end the remaining threads during a later test.
+        for waiter in self._waiters.copy():
+            waiter.task.throw()
 
 
 class VirtualEvent:
