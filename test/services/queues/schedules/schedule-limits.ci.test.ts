@@ -38,10 +38,17 @@ function urlOf(path: string, at: MemoryNode = node): string {
   return `${at.pico}/_sys/queues/${path.replace("/", "/schedules/")}`;
 }
 
+/** Repeats the request after a 503, as a client would, because that has changed nothing. */
 async function put(token: string, path: string, body: object, at: MemoryNode = node): Promise<number> {
-  const response = await send(token, urlOf(path, at), { method: "PUT", body });
-  await response.text();
-  return response.status;
+  let status = 503;
+  await eventually(`${path} gets another status than 503`, async () => {
+    const response = await send(token, urlOf(path, at), { method: "PUT", body });
+    const text = await response.text();
+    status = response.status;
+    if (status === 503) console.log(`repeating the request for ${path} after: ${text}`);
+    return status !== 503;
+  });
+  return status;
 }
 
 test("a schedule above the limit is rejected with its rate, the limit and the remedy", async () => {
