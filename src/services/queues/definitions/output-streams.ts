@@ -26,6 +26,9 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   cancelled: "the job was cancelled",
   purged: "the job was purged",
   duplicate: "the job was dropped as a duplicate",
+  taken:
+    "an earlier job of its key took the job as a message, so it has no result of its own. To get the result of that job, send both " +
+    "with the option output. Do not send it again",
   lost: "the job was lost: retention, compaction, a trim or a delete removed it from the queue's source before it was settled",
   moved:
     "a redrive moved the job out of its dead-letter queue, and it runs again under a new reference. It may have succeeded, so do not " +

@@ -52,7 +52,12 @@ export class History implements StateTable {
 
   /** `limit` returns the queue's `historyMax`. */
   constructor(private readonly limit: () => number) {
-    this.#ringOf = { succeeded: new EndRing(limit), duplicate: new EndRing(limit), cancelled: new EndRing(limit) };
+    this.#ringOf = {
+      succeeded: new EndRing(limit),
+      duplicate: new EndRing(limit),
+      cancelled: new EndRing(limit),
+      taken: new EndRing(limit),
+    };
     this.#rings = Object.values(this.#ringOf);
   }
 

@@ -6,7 +6,6 @@
  * put back with a short delay, which uses no attempt, until a newer worker happens to reserve it. Its error says why it waits.
  */
 import { isPicoError } from "../../../../lib/errors.ts";
-import { STEPS_VERSION } from "../../../../wire/jobs.ts";
 import { noteOrigin } from "../../core/context.ts";
 import { type Found, isStored } from "../../core/records.ts";
 import type { ReceiveRequest } from "../../definitions/queue-service.ts";
@@ -15,12 +14,13 @@ import type { Entry } from "../../state/entries/entry.ts";
 import type { StepOwners } from "./step-owners.ts";
 import type { StepStreams } from "./step-streams.ts";
 
+const FAILURES_VERSION = 2;
 const DELAY_MS_MIN = 1000;
 /** The jobs that are put back become ready again at least this far apart. That bounds the work, however many they are. */
 const SPACING_MS = 2;
 /** The error is stored with the job, and other releases give other reasons after these words. */
 const WAITS_FOR_WORKER = "the job waits for a newer worker";
-const NEEDS_NEWER_WORKER = `${WAITS_FOR_WORKER}, because a receive without stepsVersion ${STEPS_VERSION} cannot replay its failed steps`;
+const NEEDS_NEWER_WORKER = `${WAITS_FOR_WORKER}, because a receive without stepsVersion ${FAILURES_VERSION} cannot replay its failed steps`;
 
 export class StepsVersionGate {
   /** The monotonic time at which the job that was put back last is due. */
@@ -38,7 +38,7 @@ export class StepsVersionGate {
    */
   screen(records: ReadonlyMap<Entry, Found>, { stepsVersion = 1 }: ReceiveRequest): Promise<ReadonlyMap<Entry, number>> | null {
     if (!this.context.state.stepCleanups.isTracking) return null;
-    if (stepsVersion >= STEPS_VERSION) {
+    if (stepsVersion >= FAILURES_VERSION) {
       for (const entry of records.keys()) this.#forgetWait(entry);
       return null;
     }
