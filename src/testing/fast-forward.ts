@@ -2,7 +2,7 @@
 import { describeValue, invalidInput } from "../client/core/arguments/input.ts";
 import { checkOptionNames } from "../client/core/arguments/option-names.ts";
 import type { CallOptions, JobStatus, PicoJob } from "../client/index.ts";
-import type { JobWait } from "../wire/jobs.ts";
+import { type JobWait, NEXT_SUFFIX, waitsForNext } from "../wire/jobs.ts";
 import { QUEUE_DELAY_MS_MAX } from "../wire/queue-settings.ts";
 import { realClock } from "./real-clock.ts";
 
@@ -29,7 +29,7 @@ interface Deadline extends JobWait {
 
 /** The options of `fastForward`. */
 export interface FastForwardOptions {
-  /** The names of the waits for signals that time out. */
+  /** The names of the calls of `waitFor` and `next` that time out. */
   readonly timeOut?: readonly string[];
   /** Makes the call reject. */
   readonly signal?: AbortSignal;
@@ -37,7 +37,7 @@ export interface FastForwardOptions {
 
 /**
  * Ends the delays, sleeps and backoffs of a job and its descendants, in the order in which they would pass, while workers run them. Resolves
- * with the job's status once it is done, or waits only for a signal that `timeOut` does not name.
+ * with the job's status once it is done, or waits only for a signal or a message that `timeOut` does not name.
  *
  * Rejects with the job's error if it becomes a dead letter. It also rejects if the job stops at a wait before it has reached all that
  * `timeOut` names, because a misspelled name would make the test hang.
@@ -63,13 +63,20 @@ export async function fastForward(job: AnyJob, options: FastForwardOptions = {})
     if (next === undefined && unreached.size === 0) return status;
     if (next === undefined) {
       const awaited = family.find((member) => member.status.wait !== undefined)?.status.wait;
-      const problem = `job ${status.ref} waits for the signal ${JSON.stringify(awaited?.name)}`;
-      throw new Error(`${problem}, and has not reached ${JSON.stringify([...unreached])}; send that signal first, or correct timeOut`);
+      const kind = waitsForNext(awaited) ? "message" : "signal";
+      const problem = `job ${status.ref} waits for the ${kind} ${JSON.stringify(awaited && givenNameOf(awaited))}`;
+      throw new Error(`${problem}, and has not reached ${JSON.stringify([...unreached])}; send that ${kind} first, or correct timeOut`);
     }
     // A plain retry would redrive the job if it has died since the lookup.
     await (next.type === "retry" ? next.job.retryAndDescribe(callOptions, "delayed") : next.job.timeOut(next.name, callOptions));
     unreached.delete(next.name);
+    unreached.delete(givenNameOf(next));
   }
+}
+
+/** Returns the name that the handler has passed. */
+function givenNameOf(wait: JobWait): string {
+  return waitsForNext(wait) ? wait.name.slice(0, -NEXT_SUFFIX.length) : wait.name;
 }
 
 /** Returns the job with its unfinished descendants, or null if any of them can go on by itself. */
@@ -102,8 +109,9 @@ async function findOriginal(parent: AnyJob, queue: string, ref: string, options:
 
 function deadlinesOf({ job, status }: DelayedJob, timeOut: readonly string[]): Deadline[] {
   const { ref, waits = [], dueAtMs } = status;
-  const skippable = waits.filter(({ type, name, untilMs }) =>
-    type === "retry" ? untilMs > realClock.nowMs() - HELD_BACKOFF_AGE_MS : type === "sleep" || timeOut.includes(name),
+  const isNamed = (wait: JobWait): boolean => timeOut.includes(wait.name) || timeOut.includes(givenNameOf(wait));
+  const skippable = waits.filter((wait) =>
+    wait.type === "retry" ? wait.untilMs > realClock.nowMs() - HELD_BACKOFF_AGE_MS : wait.type === "sleep" || isNamed(wait),
   );
   if (skippable.length === 0 && dueAtMs !== null && hasOwnDelay(status, dueAtMs))
     return [{ job, ref, type: "retry", name: "", untilMs: dueAtMs }];

@@ -36,6 +36,8 @@ export interface FinishedJob<Value = unknown> {
   readonly failedStep?: string;
   /** The reference of the earlier job, if this one is a duplicate. */
   readonly duplicateOf?: string;
+  /** The reference of the job that has taken this one as a message, if the outcome is `taken`. */
+  readonly takenBy?: string;
   /** The `firstRef` of the job that has called this one. */
   readonly parent?: string;
   /** From -100 to 100, and 0 if the job had none. */
@@ -66,6 +68,7 @@ export function readFinishedJob<Value>(item: JsonObject): FinishedJob<Value> {
     error,
     ...(failedStep !== undefined && { failedStep }),
     ...(duplicateOf !== undefined && { duplicateOf }),
+    ...(sent.takenBy !== undefined && { takenBy: sent.takenBy }),
     ...(parent !== undefined && { parent }),
     priority,
     ...("result" in item && { result: item.result }),

@@ -54,6 +54,7 @@ await orders.send({ id: "7" }, { headers: { tenant: "acme" }, delayMs: 1, priori
 await orders.work(async (job) => {
   typeOf(job.data).is<{ id: number }>(true);
   typeOf(job.json()).is<unknown>(true);
+  typeOf(await job.next("message", 1)).is<{ id: number } | undefined>(true);
   typeOf(await job.waitFor(\`approval:\${job.attempt}\`, 1)).is<boolean | undefined>(true);
   typeOf(await job.waitFor("paid:card", 1)).is<number | undefined>(true);
   typeOf(await job.call("bill", invoices, { order: 1 }, { headers: job.headers })).is<{ url: string; at: string }>(true);

@@ -1,13 +1,13 @@
 /**
- * The state of one operation, which is one use of `step`, `sleep`, `waitFor`, `call` or `callEach` by a handler. An operation can be nested
- * in the function of a step, so it also knows the steps that enclose it.
+ * The state of one operation, which is one use of `step`, `sleep`, `waitFor`, `next`, `call` or `callEach` by a handler. An operation can be
+ * nested in the function of a step, so it also knows the steps that enclose it.
  */
 import { type CallContext, nativeCallContext } from "../../../core/environment.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import type { StepAttempt } from "../../core/step-methods.ts";
 import type { StepResult } from "./step-records.ts";
 
-export type OperationKind = "step" | "sleep" | "wait" | "call";
+export type OperationKind = "step" | "sleep" | "wait" | "next" | "call";
 
 /** One run of a step's function, or the call of `onError` for its error. Timers and promises that start there inherit it. */
 interface StepContext {

@@ -52,6 +52,15 @@ export function unawaitedCallWarning(name: string): string {
   return `${problem}; await each call, or use send in a step`;
 }
 
+export function declinedMessageWarning(next: string, ref: string, failure: string): string {
+  const consequence = "it runs by itself once this job has ended, and the later messages of its key wait until then";
+  return `${next} does not take job ${ref}: ${failure}; ${consequence}, unless you cancel it`;
+}
+
+export function oldNodeWarning(next: string): string {
+  return `${next} cannot start, because the queue's node is too old for it; upgrade all nodes, and the job goes on`;
+}
+
 export function lostGettersWarning(name: string, getters: readonly string[]): string {
   const problem = `the value of the step ${JSON.stringify(name)} is stored without ${listOf(getters)}, because JSON leaves out getters`;
   return `${problem}; return a plain object with the members that you need`;

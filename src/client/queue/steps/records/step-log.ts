@@ -7,6 +7,7 @@
  * The exceptions are `check`, `listen` and `confirmSeen`, which add no record. They run beside that request, so that they never delay a
  * step.
  */
+import type { JobOffer } from "../../../../wire/jobs.ts";
 import { afterMicrotasks } from "../../../core/async/after-microtasks.ts";
 import type { ClientClock } from "../../../core/environment.ts";
 import { type DeliveredSteps, takeDeliveredSteps } from "../../core/delivered-steps.ts";
@@ -17,11 +18,15 @@ import type { StepListener } from "./step-listener.ts";
 import type { StepRequests } from "./step-requests.ts";
 
 export interface NewStep {
-  readonly type: Exclude<KnownStep["type"], "signal">;
+  readonly type: KnownStep["type"];
   readonly name: string;
   /** JSON text. */
   readonly value?: string | undefined;
   readonly ms?: number | undefined;
+  /** Marks the start of a `next`. */
+  readonly forNext?: true;
+  /** The job that a `signal` takes. The server stores its body as the value. */
+  readonly takes?: JobOffer;
   /** The value of `ResultOrder.seen` when the operation was started. */
   readonly seen?: number;
   /** The same, when a step's function ended. */
@@ -54,6 +59,9 @@ export class StepLog {
   /** The server's time less this machine's monotonic one. */
   #clockOffsetMs = 0;
   #isListening = false;
+  #offer: JobOffer | null = null;
+  /** The reference of the job that the open `next` will not take. Every request repeats it. */
+  #declinedRef: string | undefined;
   /** The tasks that have not ended, including the one in flight. */
   readonly #pending = new Set<Pending>();
 
@@ -68,6 +76,25 @@ export class StepLog {
   /** Waits are measured by the server's clock, because the job may go on at a worker whose clock differs. */
   get serverNowMs(): number {
     return this.deps.clock.monotonicMs() + this.#clockOffsetMs;
+  }
+
+  /** The job that the open `next` may take, according to the last response. */
+  get offer(): JobOffer | null {
+    return this.#offer;
+  }
+
+  /** Tells the server that the open `next` will not take this job, which would otherwise wake it from every sleep. */
+  decline({ ref }: JobOffer): Promise<void> {
+    this.#offer = null;
+    this.#declinedRef = ref;
+    // The response to a request in flight would end a plain read before that is sent.
+    return this.#enqueue("read", () => false);
+  }
+
+  /** Call it when a `next` has ended. */
+  forgetOffers(): void {
+    this.#offer = null;
+    this.#declinedRef = undefined;
   }
 
   /**
@@ -128,6 +155,7 @@ export class StepLog {
   #acceptListenResponse(response: StepExchange): void {
     this.respondedAtMs = this.deps.clock.monotonicMs();
     this.#addRecords("poll", response);
+    this.#noteOffer("poll", response);
     this.onResponse();
   }
 
@@ -138,7 +166,7 @@ export class StepLog {
 
   #formatListen(from: number, waitMs: number): string {
     const { ref, receipt } = this.delivery.job;
-    return JSON.stringify({ ref, receipt, from, waitMs });
+    return JSON.stringify({ ref, receipt, from, waitMs, declined: this.#declinedRef });
   }
 
   /**
@@ -220,16 +248,23 @@ export class StepLog {
       this.#addRecords(task, response);
       if (response.more) return this.#exchange(task === "poll" ? "poll" : "read");
     }
+    if (response !== null) this.#noteOffer(task, response);
     this.onResponse();
+  }
+
+  /** An offer that the server repeats while it refuses the take is ignored, because the worker would otherwise ask again without a pause. */
+  #noteOffer(task: Task, { offer }: StepExchange): void {
+    const refusedRef = typeof task === "string" ? undefined : task.takes?.ref;
+    this.#offer = offer?.ref === this.#declinedRef || offer?.ref === refusedRef ? null : offer;
   }
 
   #noteStatus(response: StepExchange | null): void {
     if (response === null || response.status === "stale") this.delivery.noteStale();
   }
 
-  /** The members `receipt` and `from` of a request, as JSON text. */
+  /** The members `receipt`, `from` and `declined` of a request, as JSON text. */
   get #position(): string {
-    return `"receipt":${JSON.stringify(this.delivery.job.receipt)},"from":${this.count}`;
+    return JSON.stringify({ receipt: this.delivery.job.receipt, from: this.count, declined: this.#declinedRef }).slice(1, -1);
   }
 
   async #send(task: Task): Promise<StepExchange | null> {
@@ -249,18 +284,24 @@ export class StepLog {
     this.count = next;
     if (typeof task !== "string" && task.type !== "reopened") this.delivery.noteProgress();
     // The server returns a record that it has stored only if it has added to it, as it does for the backoff of a retry.
-    if (typeof task !== "string" && stored && steps.length === 0) this.records.add({ ...JSON.parse(formatStep(task)), atMs: nowMs });
+    if (typeof task !== "string" && stored && steps.length === 0) this.records.add(toStoredRecord(task, nowMs));
     else for (const record of steps) this.records.add(record);
   }
 }
 
 /** Returns the response that a read would have got when the job arrived. */
-function responseWith({ steps, nowMs }: DeliveredSteps): StepExchange {
-  return { status: "running", stored: false, nowMs, steps, next: steps.length, more: false };
+function responseWith({ steps, nowMs, offer }: DeliveredSteps): StepExchange {
+  return { status: "running", stored: false, nowMs, offer, steps, next: steps.length, more: false };
 }
 
-function formatStep({ value, ...members }: NewStep): string {
-  return withValue(members, value);
+/** Returns the record as a later delivery reads it. */
+function toStoredRecord(step: NewStep, atMs: number): StepExchange["steps"][number] {
+  const record = { ...JSON.parse(formatStep(step)), atMs };
+  return step.takes === undefined ? record : { ...record, value: step.takes.value };
+}
+
+function formatStep({ value, takes, ...members }: NewStep): string {
+  return withValue({ ...members, took: takes?.ref }, value);
 }
 
 function withValue(members: object, valueJson: string | undefined): string {

@@ -49,6 +49,12 @@ export class StepStore {
     if (!isDone()) throw this.reasonToStop;
   }
 
+  /** Like `store`, for the end of a `next`, which the server may refuse although the lease is valid. The records show whether it has. */
+  async tryToStore(operation: Operation, step: NewStep): Promise<void> {
+    await permanentIfRefused(step.name, this.log.store(withMarks(operation, step)));
+    this.requireRunning();
+  }
+
   requireRunning(): void {
     if (this.delivery.halt !== null) throw this.delivery.halt.reason;
     this.requireLease();

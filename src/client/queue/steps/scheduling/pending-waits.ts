@@ -59,7 +59,7 @@ export class PendingWaits {
     return new Promise((resume) => this.#waits.push({ operation, untilMs, resume, isDue: false }));
   }
 
-  /** Resumes the waits that have a signal or are past their deadlines, and watches the others. Returns whether it has resumed any. */
+  /** Resumes the waits that have a signal or an offer, or are past their deadlines, and watches the others. Returns whether there were any. */
   resumeEnded(): boolean {
     const nowMs = this.#watchesDeadlines ? this.log.serverNowMs : Number.NEGATIVE_INFINITY;
     for (const wait of this.#waits) {
@@ -74,6 +74,7 @@ export class PendingWaits {
 
   #hasEnd({ name, kind, signal }: Operation): boolean {
     if (kind === "step") return signal?.aborted === true || this.records.outcomeOf(name) !== undefined;
+    if (kind === "next" && this.log.offer !== null) return true;
     return kind === "call" ? this.records.children.hasEnded(name) : this.records.find("end", name) !== undefined;
   }
 

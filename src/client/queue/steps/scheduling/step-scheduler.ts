@@ -62,8 +62,8 @@ export class StepScheduler {
   readonly #inactivity: InactivityTimer;
   #hasGoneToSleep = false;
   /**
-   * Whether this delivery has waited for a signal or for children. It then listens even before a plain sleep, because that also tells the
-   * server that the job need not be woken for what the handler has already got.
+   * Whether this delivery has waited for a signal, a message or children. It then listens even before a plain sleep, because that also tells
+   * the server that the job need not be woken for what the handler has already got.
    */
   #hasReasonToListen = false;
   #shortWaitCount = 0;
@@ -97,14 +97,19 @@ export class StepScheduler {
   async waitUntilOver(operation: Operation, untilMs: number): Promise<void> {
     this.steps.store.requireRunning();
     this.noteActivity();
-    this.#hasReasonToListen ||= operation.kind === "wait" || operation.kind === "call";
+    this.#hasReasonToListen ||= operation.kind === "wait" || operation.kind === "next" || operation.kind === "call";
     await this.#pendingWaits.add(operation, untilMs);
     if (this.#isWaiting && operation.kind !== "call") this.#shortWaitCount += 1;
     this.#noteEndOfWaiting();
     // Each attempt of a step has the whole timeout, even if its backoff was too short for a pause.
-    if (operation.attempt.number > 0) this.#waitedUntilMs = this.deps.clock.monotonicMs();
+    if (operation.attempt.number > 0) this.restartTimeout();
     this.noteActivity();
     this.steps.store.requireRunning();
+  }
+
+  /** Gives the handler its whole timeout again, as the end of a pause does. */
+  restartTimeout(): void {
+    this.#waitedUntilMs = this.deps.clock.monotonicMs();
   }
 
   /** Keeps the job awake until this report has settled. */
