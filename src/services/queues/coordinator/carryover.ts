@@ -83,7 +83,8 @@ export function wakeConditionsOf(core: Core, tasks: TaskList, upkeep: UpkeepProg
     // `nextReadyAtMs` is in the cluster's time, so convert it to the monotonic time.
     readyAtMs: monotonicMs + nextReadyAtMs(core, nowMs) - nowMs,
     // No append can bring a job while a limit forbids deliveries, or while the queue has no room for jobs (`intake.positions` is null).
-    positions: limiter.isReached ? [] : (intake.positions ?? []),
+    // Without room, only a message can, by waking its taker.
+    positions: limiter.isReached ? [] : (intake.positions ?? intake.messages.positions),
   };
 }
 

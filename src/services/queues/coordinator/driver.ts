@@ -44,10 +44,11 @@ export class Driver {
 
   /**
    * Call it after background work has failed. A waiting receive may depend on that work, and perhaps no other event would repeat it. A fair
-   * queue always retries, because it reads its source even while no receive waits.
+   * queue always retries, because it reads its source even while no receive waits. So does one whose jobs wait for messages.
    */
   retrySoon(): void {
-    if (this.deps.receivers.size > 0 || this.context.state.isFair) this.#wakeWithin(RETRY_MS);
+    const { isFair, entries } = this.context.state;
+    if (this.deps.receivers.size > 0 || isFair || entries.takers.count > 0) this.#wakeWithin(RETRY_MS);
   }
 
   /**

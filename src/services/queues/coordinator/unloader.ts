@@ -59,7 +59,7 @@ export class Unloader implements Unloadable {
   }
 
   get sizeBytes(): number {
-    return COORDINATOR_BYTES + this.core.context.state.estimatedBytes;
+    return COORDINATOR_BYTES + this.core.context.state.estimatedBytes + this.core.intake.messages.index.sizeBytes;
   }
 
   /**

@@ -14,6 +14,7 @@ import { encodeKept, type KeptOffsets, mergeRuns, type Run } from "../../../engi
 import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
 import type { Needs, QueueContext, StreamProgress } from "../core/context.ts";
 import { type Block, countOf, offsetsOf } from "../state/entries/delayed-blocks.ts";
+import type { Entry } from "../state/entries/entry.ts";
 import type { QueueState } from "../state/state.ts";
 
 /**
@@ -54,7 +55,7 @@ export function countUntrimmable(
   const firstNeeded = state.firstUnsettledOffset(streamId);
   const cursor = state.cursors.get(streamId)?.position ?? 0;
   let unsettled = 0;
-  for (const _ of state.entries.of(streamId)) unsettled += 1;
+  for (const _ of entriesBelowCursor(state, streamId)) unsettled += 1;
   for (const block of state.blocks.of(streamId)) unsettled += countOf(block);
   for (const block of state.deferred.of(streamId)) unsettled += countOf(block);
   const stored = cursor - firstNeeded - thinnedCountIn(view.streamById(streamId), firstNeeded, cursor);
@@ -68,7 +69,7 @@ export function countUntrimmable(
 function progressOf(state: QueueState, streamId: number, nowMs: number, waitMs: number): StreamProgress {
   let unsettledCount = 0;
   let blocksTrimsLong = false;
-  for (const entry of state.entries.of(streamId)) {
+  for (const entry of entriesBelowCursor(state, streamId)) {
     unsettledCount += 1;
     // The job is going to sleep for that long.
     blocksTrimsLong ||= entry.state === "delayed" && entry.dueAtMs - nowMs >= waitMs;
@@ -109,9 +110,15 @@ function hasStarvedJob({ entries, deferred }: QueueState, streamId: number, curs
     unsettledCount +=
       block.base >= firstWaitingOffset ? countOf(block) : offsetsOf(block).filter((each) => each >= firstWaitingOffset).length;
   }
-  for (const { offset } of entries.of(streamId)) if (offset >= firstWaitingOffset) unsettledCount += 1;
+  for (const { offset } of entries.of(streamId)) if (offset >= firstWaitingOffset && offset < cursor) unsettledCount += 1;
   // If some offsets from there to the cursor are settled, later jobs have overtaken it. Without such a job, both sides are 0.
   return unsettledCount < cursor - firstWaitingOffset;
+}
+
+/** Leaves out the messages that were ingested ahead of the cursor. Like the backlog around them, they hold up no trim yet. */
+function* entriesBelowCursor({ entries, cursors }: QueueState, streamId: number): Generator<Entry> {
+  const cursor = cursors.get(streamId)?.position ?? 0;
+  for (const entry of entries.of(streamId)) if (entry.offset < cursor) yield entry;
 }
 
 function* runsOfEntries(state: QueueState, streamId: number): Generator<Run> {

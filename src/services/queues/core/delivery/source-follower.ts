@@ -3,7 +3,8 @@
  * decides when to read. `Intake` does the reading, and its `fill` makes ready jobs of the records.
  *
  * The follower runs for as long as receives wait. In a fair queue, which orders jobs by priority and key, it always runs, because any job
- * of the source may be the next.
+ * of the source may be the next. It also runs while jobs wait for messages, even if every worker is busy. But for them it ingests only a
+ * short backlog, and leaves a longer one to `intake/message-finder.ts`.
  */
 
 import type { QueueContext } from "../context.ts";
@@ -29,11 +30,18 @@ export class SourceFollower {
     private readonly context: QueueContext,
     private readonly deps: SourceFollowerDeps,
   ) {
-    this.early = new EarlyIntake(context, deps.intake, () => this.#isAwaited);
+    this.early = new EarlyIntake(context, deps.intake, () => this.#isAwaited || this.#readsForTakers);
   }
 
   /** Starts the reads and long polls that are needed now. Returns after how many milliseconds to call it again. */
   react(nowMs: number): number {
+    const { intake } = this.deps;
+    const dueInMs = this.#followWithCursor(nowMs);
+    if (this.context.state.entries.takers.count === 0) return dueInMs;
+    return Math.min(dueInMs, intake.messages.react(this.#wantsJobs && intake.stall === null));
+  }
+
+  #followWithCursor(nowMs: number): number {
     if (!this.#wantsJobs) return Number.POSITIVE_INFINITY;
     const { blocks } = this.context.state;
     const { intake } = this.deps;
@@ -52,7 +60,11 @@ export class SourceFollower {
 
   /** A fair queue reads even if no worker waits. `FairBudget` stops it when memory is used up. */
   get #wantsJobs(): boolean {
-    return this.#isAwaited || this.context.state.isFair;
+    return this.#isAwaited || this.context.state.isFair || this.#readsForTakers;
+  }
+
+  get #readsForTakers(): boolean {
+    return this.context.state.entries.takers.count > 0 && this.deps.intake.hasShortBacklog;
   }
 
   get #isAwaited(): boolean {
@@ -64,7 +76,7 @@ export class SourceFollower {
     const { intake, receivers } = this.deps;
     if (this.context.ended.aborted) return;
     // The workers may have left since the long poll began. The callback tells `fill` when to stop.
-    if (receivers.size > 0 || this.context.state.isFair) await intake.fill(() => !this.#wantsJobs);
+    if (receivers.size > 0 || this.#wantsJobs) await intake.fill(() => !this.#wantsJobs);
   }
 
   #fillInBackground(): void {
