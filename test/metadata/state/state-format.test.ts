@@ -31,6 +31,14 @@ const golden: readonly (readonly [string, StateRow, string])[] = [
     },
     "03ac0202118001007f",
   ],
+  [
+    "c",
+    {
+      kind: "counters",
+      entry: { nextStreamId: 300, nextObjectId: 2, commandVersion: 18, appliedAtMs: 128, gcHeldUntilMs: null, version18AtMs: 127 },
+    },
+    "04ac020212800100007f",
+  ],
   ["n-7", { kind: "node", entry: { nodeId: -7, lastEpoch: 300, slots: 4, isRemoved: true } }, "01ac020401"],
   [
     "r-7@300",

@@ -10,6 +10,7 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
     createdAtMsOf: () => 0,
     jobsWithOutput: () => [],
     idsHeldSinceMs: () => 0,
+    deathFreesIdsSinceMs: () => 0,
     hasOutput: () => false,
   };
 }

@@ -20,12 +20,13 @@ import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { BatchAppender, type BatchStamp } from "../core/batch-appender.ts";
 import { causeOfMissing, noteOrigin, type QueueContext, sentJobOfEntry } from "../core/context.ts";
-import { sentIdDigestOf } from "../core/endings/ending-job.ts";
+import { releaseIdWithoutRow } from "../core/endings/ended-ids.ts";
+import { jobOfRecord } from "../core/endings/ending-job.ts";
 import { endEntry, retireDeadEntries } from "../core/endings/endings.ts";
 import type { Reservation } from "../core/record-budget.ts";
 import type { Found } from "../core/records.ts";
 import { learnResults } from "../core/stored-result.ts";
-import { toDeadLetter } from "../definitions/record-headers.ts";
+import { sentIdBytesOf, toDeadLetter } from "../definitions/record-headers.ts";
 import type { Entry } from "../state/entries/entry.ts";
 import { checkDeadLetterQueue } from "./dead-letter-queue.ts";
 import type { DeadLetterStreamOptions } from "./stream-options.ts";
@@ -120,10 +121,10 @@ export class DeadLetterAppender extends BatchAppender<LetterBatch> {
 
   protected remove({ target, records }: LetterBatch): void {
     const { state, view, ledger } = this.context;
-    // A job has no row among the unfinished ids if that table was full, and only its record then tells its id.
     for (const [entry, record] of records) {
-      const digest = state.unfinishedIds.has(entry) ? null : sentIdDigestOf(record);
-      if (digest !== null) state.deadIds.noteDeath(digest);
+      if (state.unfinishedIds.has(entry) || sentIdBytesOf(record) === null) continue;
+      const job = jobOfRecord(this.context.queue, sentJobOfEntry(this.context, entry, record), entry, entry.attempts);
+      releaseIdWithoutRow(state, job, this.context.nowMs());
     }
     retireDeadEntries(state, records.keys(), this.context.nowMs());
     ledger.noteAppended(streamsOf(view, target)[0]?.streamId ?? null, records.size, target === ledger.streamName);

@@ -11,6 +11,7 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { QueueContext } from "../core/context.ts";
 import type { Intake } from "../core/intake/intake.ts";
+import { endIfIdIsTaken } from "../core/intake/new-jobs.ts";
 import { isErasedLetter, isErasedRecord } from "../definitions/erased-letters.ts";
 import { privateStreamName } from "../definitions/private-jobs.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
@@ -64,7 +65,7 @@ export class SingleRedrives {
   }
 
   #take({ streamId, mayTake, onTaken }: SingleRedrive, letters: readonly StoredRecord[], copies: ReadonlyMap<number, PrivateRecord>): void {
-    const { ledger } = this.context;
+    const { ledger, nowMs } = this.context;
     for (const letter of letters) {
       const { offset } = letter;
       // A trim or another request may have removed it meanwhile.
@@ -74,6 +75,8 @@ export class SingleRedrives {
       const usesCopy = copy !== undefined && ledger.has(copy.streamId, copy.offset) && !this.#isErased(streamId, letter);
       if (usesCopy) this.deps.privateJobs.startCopy(copy, { streamId, offset });
       else this.deps.intake.ingestNow(streamId, letter);
+      const started = usesCopy ? copy : { streamId, record: letter };
+      endIfIdIsTaken(this.context, started.streamId, started.record, nowMs());
       onTaken(letter);
     }
   }

@@ -16,6 +16,7 @@ import { NEVER, type QueueTask, REVISIT_MS, withoutTimer } from "../core/task.ts
 import type { DeadLetterOrder, Redriven } from "../definitions/queue-service.ts";
 import { DeadLetterAppender } from "./appender.ts";
 import { statusesOf, withdrawJobs } from "./dead-letter-queue.ts";
+import { IdConflicts } from "./id-conflicts.ts";
 import { DeadLetterMover } from "./mover.ts";
 import { PrivateJobs } from "./private-jobs.ts";
 import { DeadLetterReader } from "./reader.ts";
@@ -39,8 +40,10 @@ export function openDeadLetters(context: QueueContext, { metadata, queues, reade
   const mover = new DeadLetterMover(context, queues);
   const privateJobs = new PrivateJobs(context, intake);
   const singleRedrives = new SingleRedrives(context, { metadata, intake, privateJobs });
-  const actions = new DeadLetterActions(context, { appender, mover, reader, streamOptions, queues, readers, intake, singleRedrives });
-  return { context, intake, readers, appender, mover, reader, streamOptions, actions, privateJobs };
+  const idConflicts = new IdConflicts(context, intake, reader.index);
+  const deps = { appender, mover, reader, streamOptions, queues, readers, intake, singleRedrives, idConflicts };
+  const actions = new DeadLetterActions(context, deps);
+  return { context, intake, readers, appender, mover, reader, streamOptions, actions, privateJobs, idConflicts };
 }
 
 /**

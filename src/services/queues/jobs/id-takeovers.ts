@@ -3,23 +3,13 @@
  * sender has sent it again with the same id. A redrive would charge the order twice.
  *
  * The state knows of the newer jobs that the queue has ingested (`state/deduplication/dead-ids.ts`). The others are found in the backlog.
+ * An older job takes the id over too, for as long as it runs again after a retry.
  */
-import { unavailable } from "../../../lib/errors.ts";
 import type { QueueContext } from "../core/context.ts";
-import { sentIdDigestOf } from "../core/endings/ending-job.ts";
-import type { UnreadJob } from "../core/intake/backlog-duplicates.ts";
-import type { Intake } from "../core/intake/intake.ts";
+import type { IdConflicts } from "../dead-letters/id-conflicts.ts";
 import type { DeadLetterReader } from "../dead-letters/reader.ts";
-import type { DeadJobId, Job } from "../definitions/queue-service.ts";
-import { isSqsMessage, jobIdOf } from "../definitions/record-headers.ts";
+import type { DeadJobId } from "../definitions/queue-service.ts";
 import { DeadIdBackfill } from "./dead-id-backfill.ts";
-
-/** Returns null if the job has no id that another could take over. */
-export function deadJobIdOf({ record }: Pick<Job, "record">): DeadJobId | null {
-  // The id of an SQS message only drops the repeats of a few minutes, and may be a hash of its body.
-  const digest = jobIdOf(record) === null || isSqsMessage(record) ? null : sentIdDigestOf(record);
-  return digest === null ? null : { digest, sentAtMs: record.timestampMs };
-}
 
 export class IdTakeovers {
   readonly #backfill: DeadIdBackfill;
@@ -27,7 +17,7 @@ export class IdTakeovers {
 
   constructor(
     private readonly context: QueueContext,
-    private readonly intake: Intake,
+    private readonly conflicts: IdConflicts,
     private readonly letters: DeadLetterReader,
   ) {
     this.#backfill = new DeadIdBackfill(context, letters);
@@ -39,36 +29,22 @@ export class IdTakeovers {
 
   /** Tells for each dead job whether its id has been taken over. Throws `unavailable` if the backlog is too long to tell. */
   async check(ids: readonly (DeadJobId | null)[]): Promise<boolean[]> {
-    const { deadIds, config } = this.context.state;
+    const { deadIds, ids: takenIds, config } = this.context.state;
     // Without deduplication no job takes an id, and those that share one are unrelated.
     if (config.settings.deduplicationMs === 0) return ids.map(() => false);
     if (this.#backfill.isNeeded) await this.#backfill.complete();
     const undecided = ids.flatMap((id) => (id === null || deadIds.isTakenOver(id.digest, id.sentAtMs) ? [] : [id.digest]));
-    const unread = Map.groupBy(await this.#findUnread(undecided), ({ digest }) => digest);
+    const unread = Map.groupBy(await this.conflicts.findUnread(undecided), ({ digest }) => digest);
     // A job that the queue has ingested during the search is in the state now.
     return ids.map((id) => {
       if (id === null) return false;
-      const isNewer = (job: UnreadJob): boolean => job.origin.timestampMs > id.sentAtMs && this.#willTakeId(job);
-      return deadIds.isTakenOver(id.digest, id.sentAtMs) || unread.get(id.digest)?.some(isNewer) === true;
+      const { digest, sentAtMs } = id;
+      const holder = takenIds.holderOf(digest);
+      const pending = (unread.get(digest) ?? []).filter((job) => job.isPending()).map(({ origin }) => origin);
+      // The job itself is among these if another request has just redriven it.
+      const unfinished = holder === undefined ? pending : [holder, ...pending];
+      return deadIds.isTakenOver(digest, sentAtMs) || unfinished.some(({ timestampMs }) => timestampMs !== sentAtMs);
     });
-  }
-
-  async #findUnread(digests: readonly string[]): Promise<UnreadJob[]> {
-    if (digests.length === 0) return [];
-    const { duplicates } = this.intake;
-    const { jobs, isComplete } = await duplicates.findUnread(digests);
-    if (!isComplete) {
-      const problem = "a newer job with the id of a dead letter may be in a part of the backlog that the queue has not searched yet";
-      throw unavailable(`${problem}; let the workers catch up, or retry the letters by their references`);
-    }
-    // A child that seems to be a duplicate may take the id from a dead one (`dead-job-ids.ts`), and this decides whether it does.
-    for (const job of jobs) if (job.parent !== null && !this.#willTakeId(job)) await duplicates.dropIfDuplicate(job.origin);
-    return jobs;
-  }
-
-  #willTakeId({ digest, times, canRepeat, isUnread }: UnreadJob): boolean {
-    const { ids, config } = this.context.state;
-    return canRepeat && isUnread() && ids.originalOf(digest, times, config.settings.deduplicationMs) === undefined;
   }
 
   /** Forgets the ids whose dead letters are gone. That takes a read of all the others, so it waits until at least half are gone. */

@@ -10,8 +10,12 @@
 import { type Static, Type as t } from "@sinclair/typebox";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { PicoError } from "../../../lib/errors.ts";
 import { afterPartialEffect } from "../../../wire/error-table.ts";
+import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
+import { describeIdConflict } from "../core/intake/unfinished-id.ts";
 import type { QueueService } from "../definitions/queue-service.ts";
+import { sentIdOf } from "../definitions/record-headers.ts";
 import { FamilyWalk, lookUpMember, type Member, type SkippedCall, WalkPosition } from "./family-walk.ts";
 import { toRedriveOrder } from "./redrive-order.ts";
 
@@ -65,7 +69,21 @@ export class FamilyRedrive {
     const job = await lookUpMember(this.queues, { queue: this.queue, ref }, "replacedBy");
     const tag = job?.death?.retryTag;
     if (job === null || tag === undefined || (retryTag !== undefined && tag !== retryTag)) return NOTHING;
+    await this.#requireFreeId(job);
     return { ...NOTHING, ...(await this.#findNext({ ref: job.ref, tag }, { roots: [job.ref], path: [] })) };
+  }
+
+  /** The retry of a job is rejected while another unfinished job has its id. That retry comes last, when its descendants have run. */
+  async #requireFreeId({ ref, death }: Member): Promise<void> {
+    const jobs = this.queues.jobs(this.queue);
+    const [isTakenOver] = death?.id == null ? [false] : await jobs.checkTakenOver([death.id]);
+    const dead = isTakenOver === true ? await jobs.find(ref) : null;
+    if (dead?.state !== "dead") return;
+    const latest = await jobs.findById(sentIdOf(dead.record) ?? "");
+    const latestRef = latest === null ? ref : formatRef(refPrefixOf(this.queue), latest);
+    if (latestRef === ref) return;
+    const { state } = await jobs.find(latestRef);
+    if (state !== "done" && state !== "dead") throw new PicoError("conflict", describeIdConflict(dead.record, latestRef));
   }
 
   /** Runs the first part for the descendants of all dead letters. The letters themselves are left to the queue's own redrive. */
@@ -98,9 +116,10 @@ export class FamilyRedrive {
   async #resume({ root, retries, walk }: RedriveCursor): Promise<RedrivenPart> {
     await this.queues.jobs(this.queue).checkRedrive();
     if (root !== null) {
-      // The descendants must not run if the job has been discarded meanwhile.
+      // The descendants must not run if the job has been discarded meanwhile, or another has taken its id.
       const job = await lookUpMember(this.queues, { queue: this.queue, ref: root.ref }, "replacedBy");
       if (job?.death?.retryTag !== root.tag) return { ...NOTHING, unchanged: retries.flatMap(({ jobs }) => jobs).length };
+      await this.#requireFreeId(job);
     }
     const counts = { redriven: 0, unchanged: 0 };
     const deadlineMs = this.clock.monotonicMs() + RETRIES_MS_MAX;

@@ -65,6 +65,8 @@ interface AppendedRerun {
   readonly keptCount: number;
   readonly replacement: PrivateJob;
   readonly request: RerunRequest;
+  /** Throws if an unfinished job has the id of the dead one. */
+  readonly requireFreeId: () => void;
 }
 
 export class Reruns {
@@ -120,6 +122,8 @@ export class Reruns {
       if (dead.record.key !== null) requireFeature(this.context.view, "keyedReruns");
       const { offsets, hasOpenCall, compensation } = await this.#plan(dead, request.from, { ...request, hasEdit: request.edit !== null });
       if (compensation !== null && request.isForced !== true) throw refusalOf(compensation);
+      const requireFreeId = await deadLetters.idConflicts.prepareCheck(dead.record);
+      requireFreeId();
       const toRecord = (replacement: JobOrigin): NewRecord => toReplacement(dead.job.record, replacement, request.edit);
       await deadLetters.privateJobs.add(toRecord, async (replacement) => {
         try {
@@ -127,7 +131,7 @@ export class Reruns {
           await refreshView(metadata);
           this.#requireNotErased(dead.streamId, dead.record);
           await new StepCopier(this.context, streams).copy(stream, offsets, replacement.origin);
-          await this.#commit(dead, { replacement, request, keptCount: offsets.length }, effects);
+          await this.#commit(dead, { replacement, request, keptCount: offsets.length, requireFreeId }, effects);
           if (hasOpenCall) this.deps.parents.trackKeptCalls(replacement.origin);
         } catch (error) {
           if (state.reruns.findByReplacement(replacement.origin) === undefined) state.stepCleanups.add(replacement.origin, nowMs());
@@ -192,7 +196,7 @@ export class Reruns {
     return { ...kept, finalFailures: final, compensation: findForgottenCompensation(steps, abandonedCalls, kept) };
   }
 
-  async #commit(dead: DeadJob, { replacement, request, keptCount }: AppendedRerun, effects: Effects): Promise<void> {
+  async #commit(dead: DeadJob, { replacement, request, keptCount, requireFreeId }: AppendedRerun, effects: Effects): Promise<void> {
     const { state, queue, nowMs } = this.context;
     const { streamId, offset, record, job, first } = dead;
     const current = originOf(job);
@@ -200,8 +204,9 @@ export class Reruns {
     const { actions, privateJobs } = this.deps.deadLetters;
     const isReplaced = await actions.replaceOne(streamId, record, ({ hasDeadLetterQueue }) => {
       privateJobs.requireStartable(replacement);
+      requireFreeId();
       effects.noteStateChange();
-      // The sender's id stays taken, so that a repeat of the send is still a duplicate, and leads to the replacement.
+      // The replacement takes the sender's id, so that a repeat of the send is a duplicate, and leads to the replacement.
       endJobs(state, [{ ...jobOfDeadLetter(queue, record), keepsId: true }], "cancelled", nowMs());
       state.reruns.set({
         replaced: isSameOrigin(first, current) ? [first] : [first, current],

@@ -1,7 +1,7 @@
 /**
  * Which job has an id, as the docs say it. The law is that a lookup never says "no such job" for a stored job that is unfinished, and that
- * no two unfinished jobs have one id. The exception is a dead job that is redriven after another has taken its id over. A queue that
- * is created again on its old source reads both a moved job's first record and its copy. Those are one job, and share its id.
+ * no two unfinished jobs have one id. A queue that is created again on its old source reads both a moved job's first record and its copy.
+ * Those are one job, and share its id.
  */
 import { SQS_ID_HEADER } from "../../../../src/wire/jobs.ts";
 import { expectEqual, fail } from "./difference.ts";
@@ -36,34 +36,47 @@ export class IdModel {
     if (taken === undefined || this.#windowMs === 0) return undefined;
     if (job.origin.timestamp < taken.endedAtMs) return taken.job;
     const parent = job.origin.headers["pico-parent"];
-    if (taken.isDead && parent !== undefined && parent !== taken.job.origin.headers["pico-parent"]) return undefined;
-    const untilMs = taken.endedAtMs + this.#windowMs;
-    const isCreatedInTime = taken.createdAtMs - this.#windowMs < job.createdAtMs && job.createdAtMs < untilMs;
-    return isCreatedInTime && job.origin.timestamp < untilMs + (taken.isFromOutbox ? LATE_MS : 0) ? taken.job : undefined;
+    const hasDefaultChildId = parent !== undefined && job.id.startsWith(`${parent} `);
+    if (taken.isDead && !hasDefaultChildId) return undefined;
+    // The window of a child counts from the end, and that of any other job from the send.
+    const [createdFromMs, sentFromMs] =
+      parent === undefined ? [taken.createdAtMs, taken.job.origin.timestamp] : [taken.endedAtMs, taken.endedAtMs];
+    const isCreatedInTime = taken.createdAtMs - this.#windowMs < job.createdAtMs && job.createdAtMs < createdFromMs + this.#windowMs;
+    const isSentInTime = job.origin.timestamp < sentFromMs + this.#windowMs + (taken.isFromOutbox ? LATE_MS : 0);
+    return isCreatedInTime && isSentInTime ? taken.job : undefined;
   }
 
-  /** Call it for a new job that is no duplicate. */
+  /** Call it for a new job that is no duplicate. Returns false for a copy whose id another unfinished job has. It must die again. */
   take(job) {
-    const { headers, timestamp } = job.origin;
+    const { headers } = job.origin;
     if (!isCopy(job)) {
       const isFromOutbox = "pico-created-at" in headers;
       if (job.id !== null) this.#taken.set(job.id, { job, createdAtMs: job.createdAtMs, endedAtMs: UNENDED, isFromOutbox });
-      return;
+      return true;
     }
     this.#copies.set(job.id, job);
-    this.#takeBack(job, timestamp, ({ ref }) => ref === headers["pico-previous-ref"] || ref === headers["pico-first-ref"]);
+    return this.#takeBack(job, ({ ref }) => ref === headers["pico-previous-ref"] || ref === headers["pico-first-ref"]);
   }
 
+  /** Returns false if another unfinished job has the id. */
   noteRedrive(job) {
-    this.#takeBack(job, this.#nowMs, (other) => other === job);
+    return this.#takeBack(job, () => false);
   }
 
-  #takeBack(job, atMs, isSameJob) {
+  #takeBack(job, isSameJob) {
     const id = job.id === null ? null : sentIdOf(job);
-    if (id === null) return;
-    const taken = this.#taken.get(id);
-    job.hasLostId = taken !== undefined && !isSameJob(taken.job) && atMs < taken.endedAtMs + this.#windowMs;
-    if (!job.hasLostId) this.#taken.set(id, { job, createdAtMs: job.origin.timestamp, endedAtMs: UNENDED, isFromOutbox: false });
+    if (id === null) return true;
+    const rival = this.rivalOf(job);
+    if (rival !== undefined && !isSameJob(rival)) return false;
+    job.hasTakenIdBack = true;
+    this.#taken.set(id, { job, createdAtMs: job.origin.timestamp, endedAtMs: UNENDED, isFromOutbox: false });
+    return true;
+  }
+
+  /** Returns the unfinished job that keeps this dead one from running again, because it has the same id. */
+  rivalOf(job) {
+    const id = job.id === null || this.#windowMs === 0 ? null : sentIdOf(job);
+    return id === null ? undefined : holdersOf(this.queue, id).find((other) => other !== job);
   }
 
   /** A death is an end. Whatever happens to the dead letter later does not begin another window. */
@@ -99,12 +112,18 @@ export class IdModel {
     for (const [id, { origin }] of this.#copies) if (this.#nowMs >= origin.timestamp + this.#windowMs) this.#copies.delete(id);
   }
 
-  /** Whether a newer job has taken the id of this dead one. */
+  /** Whether a newer job has taken the id of this dead one, or an older one has taken it back and is unfinished. */
   isTakenOver(job) {
     if (job.id === null || this.#windowMs === 0 || SQS_ID_HEADER in job.origin.headers) return false;
     const id = sentIdOf(job);
-    const hasTakenIt = (other) => other.id === id && other.end !== "duplicate" && other.origin.timestamp > job.origin.timestamp;
-    return id !== null && this.queue.jobs.some(hasTakenIt);
+    return id !== null && (this.rivalOf(job) !== undefined || this.#successorsOf(job).length > 0);
+  }
+
+  /** Returns the jobs that were sent after this one, and have taken its id. */
+  #successorsOf(job) {
+    const id = sentIdOf(job);
+    const hasTakenId = (other) => (other.id === id && other.end !== "duplicate") || (other.hasTakenIdBack && sentIdOf(other) === id);
+    return this.queue.jobs.filter((other) => hasTakenId(other) && other.origin.timestamp > job.origin.timestamp);
   }
 
   /** Returns the jobs to which the id may lead. Null stands for no job. */
@@ -115,10 +134,9 @@ export class IdModel {
     const unfinished = queue.unfinished.filter((job) => sentIdOf(job) === id);
     if (unfinished.length > 0) return unfinished;
     const dead = queue.inState("dead").filter((job) => job.id !== null && sentIdOf(job) === id);
-    const newerJobs = (job) => queue.jobs.filter((other) => other.id === id && other.origin.timestamp > job.origin.timestamp);
-    const letters = dead.filter((job) => !newerJobs(job).some(({ end }) => end === "succeeded"));
+    const letters = dead.filter((job) => !this.#successorsOf(job).some(({ end }) => end === "succeeded"));
     // The queue may never have read a newer job that has ended in another way.
-    const mayBeTakenOver = letters.every((job) => newerJobs(job).some(({ end }) => end !== "duplicate"));
+    const mayBeTakenOver = letters.every((job) => this.#successorsOf(job).length > 0);
     return mayBeTakenOver ? [...letters, null] : letters;
   }
 }
@@ -134,7 +152,7 @@ function sentIdOf({ id, origin: { headers } }) {
 }
 
 function holdersOf(queue, id) {
-  return queue.unfinished.filter((job) => sentIdOf(job) === id && job.id !== null && job.hasLostId !== true);
+  return queue.unfinished.filter((job) => sentIdOf(job) === id && job.id !== null);
 }
 
 export async function checkIdOf(api, queue, job) {

@@ -141,6 +141,13 @@ export const STEPS = {
   async runNow(session, { api, queue, job: named }) {
     const job = queue.movedCopyOf(named) ?? named;
     const { ref } = queue.hasOldCopies ? job : named;
+    const rival = queue.stateOf(job) === "dead" ? queue.ids.rivalOf(job) : undefined;
+    if (rival !== undefined) {
+      const { status, body } = await api.node.request("POST", `/_sys/queues/${queue.name}/messages/${ref}/retry`);
+      const outcome = [status, body.message?.includes(rival.ref)];
+      expectEqual("a retry is rejected while another unfinished job has the id, and names that job", job.name, outcome, [409, true]);
+      return;
+    }
     const response = await session.send(() => api.call("POST", `/messages/${ref}/retry`));
     if (response !== null) expectEqual("the response to a retry", job.name, response.previousState, queue.stateOf(job));
     queue.runNow(job);

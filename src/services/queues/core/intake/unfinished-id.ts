@@ -3,15 +3,27 @@
  * with that id duplicates, unless it is one of these:
  * - an SQS message, whose id counts only from its send;
  * - another queue's dead letter, in a dead-letter queue;
- * - a dead job that is redriven, moved or rerun after another job has taken its id over.
+ * - a dead job that is redriven, moved or rerun while another job holds its id. It then dies again (`idConflictOf`).
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
+import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
+import { quoteInput } from "../../../../wire/quote-input.ts";
 import type { SentJob } from "../../definitions/queue-service.ts";
-import { createdAtOf, fromDeadLetter, hasCopyId, isSqsMessage, jobIdOf, originOf, wantsOutput } from "../../definitions/record-headers.ts";
+import {
+  createdAtOf,
+  fromDeadLetter,
+  hasCopyId,
+  isSqsMessage,
+  jobIdOf,
+  originOf,
+  sentIdOf,
+  wantsOutput,
+} from "../../definitions/record-headers.ts";
 import type { Position } from "../../state/entries/entry.ts";
-import type { FreePeriod } from "../../state/format/record.ts";
+import type { UnfinishedId } from "../../state/format/record.ts";
 import type { QueueState } from "../../state/state.ts";
 import type { QueueContext } from "../context.ts";
+import { reclaimId } from "../endings/ended-ids.ts";
 import { jobOfRecord, lineageOf, sentIdDigestOf } from "../endings/ending-job.ts";
 import { isCreatedThroughSqs } from "../endings/sqs-queue.ts";
 
@@ -35,15 +47,12 @@ export function noteUnfinishedId(
   const isCopy = hasCopyId(record);
   const digest = (isCopy ? null : ownDigest) ?? sentIdDigestOf(record);
   if (digest === null) return true;
-  if (!isRedriven && !isCopy) state.deadIds.noteNewJob(digest, record.timestampMs);
 
   let isHolder = canHoldId(state, record);
-  let freePeriod: FreePeriod | undefined;
-  if (isHolder && (isRedriven || isCopy)) {
-    const atMs = isRedriven ? sinceMs : record.timestampMs;
-    isHolder = getsIdBack(context, job, digest, atMs);
-    if (isHolder) freePeriod = state.ids.lastFreePeriod(digest, atMs, state.config.settings.deduplicationMs);
-  }
+  let freePeriod: UnfinishedId["freePeriod"];
+  if (isHolder && (isRedriven || isCopy))
+    ({ isHolder, freePeriod } = claimOf(context, job, digest, isRedriven ? sinceMs : record.timestampMs));
+  if (isHolder || (!isRedriven && !isCopy)) state.deadIds.noteNewJob(digest, record.timestampMs);
   const { segmentId, offset, timestampMs } = originOf(job);
   const hasOutput = wantsOutput(record);
   const row = { position, digest, segmentId, offset, timestampMs, createdAtMs: createdAtOf(record), isHolder, hasOutput, freePeriod };
@@ -63,7 +72,35 @@ export function canHoldId(state: QueueState, record: StoredRecord): boolean {
 }
 
 /** Whether the id is still free for a job that was redriven, moved or rerun at `atMs`. */
-export function getsIdBack({ state, queue }: IdContext, job: SentJob, digest: string, atMs: number): boolean {
+export function getsIdBack(context: IdContext, job: SentJob, digest: string, atMs: number): boolean {
+  return claimOf(context, job, digest, atMs).isHolder;
+}
+
+function claimOf({ state, queue }: IdContext, job: SentJob, digest: string, atMs: number): Pick<UnfinishedId, "isHolder" | "freePeriod"> {
   const { ids } = jobOfRecord(queue, job, null, 0);
-  return ids !== null && state.ids.isFreeFor(digest, lineageOf(state, originOf(job), ids), atMs, state.config.settings.deduplicationMs);
+  return ids === null ? { isHolder: false } : reclaimId(state, digest, lineageOf(state, originOf(job), ids), atMs);
+}
+
+/**
+ * Returns why a dead job that has come back must not run, or null. The arguments are those of `noteUnfinishedId`.
+ *
+ * Requests skip or reject such a job beforehand (`dead-letters/id-conflicts.ts`). But a job with its id can arrive between that check and
+ * the ingest, and a restore brings jobs back without a request.
+ */
+export function idConflictOf(context: IdContext, streamId: number, stored: StoredRecord, sinceMs: number): string | null {
+  const { state, queue } = context;
+  const isRedriven = !state.isSource(streamId);
+  if (!isRedriven && !hasCopyId(stored)) return null;
+  const atMs = isRedriven ? sinceMs : stored.timestampMs;
+  const job: SentJob = isRedriven ? fromDeadLetter(stored) : { record: stored, segmentId: state.segmentIdOf(streamId) };
+  const digest = canHoldId(state, job.record) ? sentIdDigestOf(job.record) : null;
+  if (digest === null || atMs < state.lookups.deathFreesIdsSinceMs() || getsIdBack(context, job, digest, atMs)) return null;
+  const holder = state.ids.holderOf(digest);
+  return holder === undefined ? null : describeIdConflict(job.record, formatRef(refPrefixOf(queue), holder));
+}
+
+/** Says why a dead job cannot run again while the job `otherRef` has its id. */
+export function describeIdConflict(dead: StoredRecord, otherRef: string): string {
+  const problem = `the job cannot run again while the unfinished job ${otherRef} has its id ${quoteInput(sentIdOf(dead) ?? "")}`;
+  return `${problem}; discard this dead letter, or cancel that job or wait for its end, and try again`;
 }
