@@ -22,7 +22,7 @@ async function passWindow(cluster: PayloadCluster): Promise<void> {
   await cluster.clock.advance(25_000);
 }
 
-test("an id is taken while its job is unfinished, and for the window after its end", async () => {
+test("an id is taken while its job is unfinished, and leads to the job for the window after its end", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   expect(await queue.refOf("a")).toBeNull();
@@ -33,12 +33,26 @@ test("an id is taken while its job is unfinished, and for the window after its e
   expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([ref, ref]);
   await queue.settle({ ack: [receipt] });
   await cluster.skip(WINDOW_MS / 2);
-  expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([ref, ref]);
+  expect(await queue.refOf("a")).toBe(ref);
   await cluster.skip(WINDOW_MS / 2);
   expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([null, null]);
 });
 
-test("a cancel frees the id, and a purge spares only the ids of dead letters", async () => {
+test.each([
+  ["within the window from its send", WINDOW_MS / 4, true],
+  ["after that window, although within one from its end", (3 * WINDOW_MS) / 4, false],
+])("a job that has succeeded is repeated %s", async (_, pauseMs, isDuplicate) => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const ref = await queue.post({ id: "a" });
+  await cluster.skip(WINDOW_MS / 2);
+  await queue.ackAll();
+  await cluster.skip(pauseMs);
+  queue = await queue.restart();
+  expect(await repeat(queue, "a")).toBe(isDuplicate ? ref : null);
+});
+
+test("a cancel frees the id, and after a purge only the ids of dead letters lead to their jobs", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   const dead = await deadJob(queue, [], { id: "dead" });
@@ -50,45 +64,46 @@ test("a cancel frees the id, and a purge spares only the ids of dead letters", a
   await queue.call("POST", "/purge");
   const ids = ["dead", "succeeded", "cancelled", "waiting"];
   expect(await Promise.all(ids.map((id) => queue.refOf(id)))).toEqual([dead.ref, null, null, null]);
-  expect(await Promise.all(ids.map((id) => repeat(queue, id)))).toEqual([dead.ref, null, null, null]);
+  expect(await Promise.all(ids.map((id) => repeat(queue, id)))).toEqual([null, null, null, null]);
 });
 
-test("an invalid job keeps its id", async () => {
+test("an invalid job frees its id", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   const ref = await queue.post({ id: "a", headers: [{ name: "pico-deliver-at", value: "soon" }] });
-  expect([await repeat(queue, "a"), await queue.refOf("a"), await queue.fates(ref)]).toEqual([ref, ref, ["dead"]]);
+  expect([await queue.fates(ref), await queue.refOf("a"), await repeat(queue, "a")]).toEqual([["dead"], ref, null]);
 });
 
-test("after the window a new job takes the id from a dead one, which then runs without it", async () => {
+test("a new job takes the id from a dead one at once, and a retry of the dead one must wait for its end", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   const dead = await deadJob(queue, [], { id: "a" });
-  expect(await repeat(queue, "a")).toBe(dead.ref);
-  await passWindow(cluster);
   expect(await queue.refOf("a")).toBe(dead.ref);
   const successor = await queue.post({ id: "a", delayMs: DAY_MS });
   expect(await queue.refOf("a")).toBe(successor);
-  await queue.call("POST", `/messages/${dead.ref}/retry`);
-  expect([await queue.refsReceived(), await queue.refOf("a")]).toEqual([[dead.ref], successor]);
+  const problem = `the job cannot run again while the unfinished job ${successor} has its id "a"`;
+  const remedy = "discard this dead letter, or cancel that job or wait for its end, and try again";
+  expect(await queue.errorOf("POST", `/messages/${dead.ref}/retry`)).toBe(`409 ${problem}; ${remedy}`);
+  expect([await queue.refsReceived(), await queue.fates(dead.ref)]).toEqual([[], ["dead"]]);
   await queue.cancel(successor);
-  expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([dead.ref, null]);
+  await queue.call("POST", `/messages/${dead.ref}/retry`);
+  expect([await queue.refsReceived(), await queue.refOf("a"), await repeat(queue, "a")]).toEqual([[dead.ref], dead.ref, dead.ref]);
 });
 
-test("the id stays with a successor that has just succeeded, so a cancel frees it for the next send", async () => {
+test("a retry takes the id back from a successor that has just succeeded, and holds it beyond that job's window", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   const dead = await deadJob(queue, [], { id: "a" });
-  await cluster.skip(2 * WINDOW_MS);
-  const successor = await queue.post({ id: "a" });
+  await queue.post({ id: "a" });
   await queue.ackAll();
   await queue.call("POST", `/messages/${dead.ref}/retry`);
-  expect([await queue.refsReceived(), await queue.refOf("a"), await repeat(queue, "a")]).toEqual([[dead.ref], successor, successor]);
-  await queue.cancel(successor);
-  expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([dead.ref, null]);
+  await passWindow(cluster);
+  expect([await queue.refsReceived(), await queue.refOf("a"), await repeat(queue, "a")]).toEqual([[dead.ref], dead.ref, dead.ref]);
+  await queue.cancel(dead.ref);
+  expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([null, null]);
 });
 
-test("the id of a dead letter that has been trimmed is free after the window", async () => {
+test("the id of a dead letter that has been trimmed leads to no job after the window", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   await deadJob(queue, [], { id: "a" });
@@ -97,16 +112,16 @@ test("the id of a dead letter that has been trimmed is free after the window", a
   expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([null, null]);
 });
 
-test("a purge of the dead letters also frees the id of one that a dead-letter queue has finished", async () => {
+test("a purge of the dead letters also forgets the id of one that a dead-letter queue has finished", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   const letters = new JobRequests(cluster, queue.node, "letters");
   await letters.call("PUT", "", { source: "/jobs/dead", trim: true });
   const dead = await deadJob(queue, [], { id: "a" });
   await letters.ackAll();
-  expect(await repeat(queue, "a")).toBe(dead.ref);
+  expect(await queue.refOf("a")).toBe(dead.ref);
   await queue.call("POST", "/purge", { dead: true });
-  expect(await repeat(queue, "a")).toBeNull();
+  expect([await queue.refOf("a"), await repeat(queue, "a")]).toEqual([null, null]);
 });
 
 test.each(["redrive", "retry", "move", "rerun"])("the id follows a %s", async (action) => {
@@ -142,8 +157,10 @@ test("a duplicate gets the result of a job that has waited beyond the window", a
   await passWindow(cluster);
   const early = await queue.post({ id: "a", output: true });
   await queue.call("POST", `/messages/${ref}/output`, { receipt, result: 7 });
+  const late = await queue.post({ id: "a", output: true });
+  await cluster.clock.advance(10);
   await queue.settle({ ack: [receipt] });
-  for (const duplicate of [early, await queue.post({ id: "a", output: true })]) {
+  for (const duplicate of [early, late]) {
     expect((await queue.call("GET", `/messages/${duplicate}/output`)).end).toEqual({ type: "result", value: 7 });
   }
 });
@@ -213,14 +230,13 @@ test("a lookup fails if unread jobs in several partitions have the id, and none 
 test.each([
   ["its rerun", 1000],
   ["its rerun, in a queue without a history,", 0],
-])("a child of %s takes the id from the dead child of a parent, and a repeat by that parent does not", async (_name, historyMax) => {
+])("a child of %s takes the id from the dead child of a parent", async (_name, historyMax) => {
   await using family = await Family.create(undefined, 2);
   const { parents, children } = family;
   await parents.call("PATCH", "", { historyMax });
   const parent = await family.calling([{ id: "a" }]);
   await kill(children, await children.receiveOne());
   await family.untilOpen(parent, 0);
-  expect(await children.fates(await family.sendChild(parent, { id: "a" }))).toEqual(["duplicate"]);
   await kill(parents, parent);
   await rerun(parents, parent.ref);
   const child = await family.sendChild(await parents.receiveOne(), { id: "a" });

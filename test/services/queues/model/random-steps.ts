@@ -164,6 +164,12 @@ export class RandomSteps {
       const next = { do: "send", name: this.#nextName(), key };
       return [receive, next, cancel, restart, this.#oneIn(3) ? { do: "pause" } : settle, receive, { do: "pause" }, receive];
     }
+    if (id !== undefined && this.#oneIn(4)) {
+      const again = { do: "send", name: this.#nextName(), key, id };
+      const end = random.pick([[], [receive], ...["ack", "reject", "cancel"].map((action) => [receive, { do: action, job: again.name }])]);
+      const bringBack = () => random.pick([{ do: "redrive" }, { do: "runNow", job }, { do: "runNow", job: again.name }]);
+      return [receive, { do: "reject", job }, again, ...end, bringBack(), restart, bringBack()];
+    }
     if (queue.deadLetterQueue !== null && this.#oneIn(id === undefined ? 5 : 2)) {
       const take = random.pick([{ do: "redrive" }, { do: "redrive" }, { do: "runNow", job }, { do: "cancel", job }, { do: "purgeDead" }]);
       const end = { do: random.pick(["trim", "trim", "cancel"]), job: queue.movesLetters ? `${job}#2` : job };

@@ -30,10 +30,10 @@ async function succeed(queue: TestQueue, id: string): Promise<void> {
 }
 
 test.each([
-  ["is waiting", (queue) => queue.send({ id: "order" })],
-  ["is running", (queue) => queue.start({ id: "order" })],
-  ["has succeeded", (queue) => succeed(queue, "order")],
-])("a letter stays dead if the newer job %s, also after a restart, and a retry by reference runs it", async (_, sendNewer) => {
+  ["is waiting", (queue) => queue.send({ id: "order" }), 409],
+  ["is running", (queue) => queue.start({ id: "order" }), 409],
+  ["has succeeded", (queue) => succeed(queue, "order"), 200],
+])("a letter stays dead if the newer job %s, also after a restart, and a retry by reference needs that to have ended", async (_, sendNewer, retryStatus) => {
   using scene = await start();
   const { node, queue } = scene;
   const refs = [await dead(queue), await dead(queue, "order"), await dead(queue, "other")];
@@ -45,8 +45,8 @@ test.each([
   expect(await queue.call("POST", "/abandoned", { refs })).toEqual({ refs: [refs[1]] });
   expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 2, skipped: 1 });
   expect(await Promise.all(refs.map((ref) => fateOf(queue, ref)))).toEqual(["ready", "dead", "ready"]);
-  await queue.call("POST", `/messages/${refs[1]}/retry`);
-  expect(await refsReceived(queue)).toContain(refs[1]);
+  const { status } = await node.request("POST", `/_sys/queues/jobs/messages/${refs[1]}/retry`);
+  expect([status, (await refsReceived(queue)).includes(refs[1])]).toEqual([retryStatus, retryStatus === 200]);
 });
 
 test("of two letters with one id, only the newer is redriven", async () => {
@@ -63,10 +63,11 @@ test("a newer job counts while it is in the backlog, but a duplicate there does 
   using scene = await start();
   const { node, queue } = scene;
   const takenOver = await dead(queue, "taken");
-  await node.jump(WINDOW_MS);
-  const repeated = await dead(queue, "repeated");
+  const running = await queue.start({ id: "repeated" });
   using _ = spyOn(Intake.prototype, "lookAhead").mockResolvedValue();
   for (const id of ["taken", "repeated"]) await queue.send({ id });
+  await node.jump(10);
+  const repeated = await kill(queue, running);
   expect(await queue.call("POST", "/abandoned", { refs: [takenOver, repeated] })).toEqual({ refs: [takenOver] });
   expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 1, skipped: 1 });
 });
