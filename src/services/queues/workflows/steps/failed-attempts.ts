@@ -4,6 +4,8 @@
  */
 import { settlesWithin } from "../../../../lib/clock.ts";
 import type { Random } from "../../../../lib/random.ts";
+import { STEP_WAIT_MS_MAX } from "../../../../wire/jobs.ts";
+import type { QueueSettings } from "../../../../wire/queue-settings.ts";
 import { backoffMs, truncateError } from "../../core/endings/settlement.ts";
 import type { NewStep, Settlement } from "../../definitions/queue-service.ts";
 import { parseReceipt } from "../../definitions/receipt.ts";
@@ -19,6 +21,8 @@ import type { StepStreams } from "./step-streams.ts";
  */
 const PROMPT_RETRIES_MAX = 1000;
 const SLOWDOWN_MS = 100;
+/** A step's own backoff may grow to this many times its first wait, even if the queue's cap is lower. */
+const OWN_BACKOFF_GROWTH_MAX = 128;
 /** How long a rejection waits for its job's steps. It then goes on with the job's own count, so that it works while the store is down. */
 const COUNT_WAIT_MS = 2000;
 
@@ -42,9 +46,9 @@ export class FailedAttempts {
     const { state } = this.context;
     const { streams, random } = this.deps;
     const { settings } = state.config;
-    const { attempt, error, backoffMs: firstMs = settings.backoffMs } = parseFailedAttempt(step);
+    const { attempt, error, backoffMs: firstMs } = parseFailedAttempt(step);
     const { retryCount } = (await streams.summaryOf(stream)).waits.failures;
-    const wantedMs = step.ms ?? backoffMs({ ...settings, backoffMs: firstMs }, attempt, random.fraction());
+    const wantedMs = step.ms ?? backoffMs(withStepBackoff(settings, firstMs), attempt, random.fraction());
     const ms = Math.max(wantedMs, (retryCount + 1 - PROMPT_RETRIES_MAX) * SLOWDOWN_MS);
     if (!(await streams.append(stream, [{ ...step, ms }], tail))) return false;
     state.countAttempt("failed");
@@ -90,6 +94,13 @@ export class FailedAttempts {
     const count = (await streams.summaryOf(streams.nameOf(owner.first))).attemptsOfFailedSteps.get(failedStep);
     if (count !== undefined && isLeased(entry, leaseId)) this.context.state.entries.takeAttemptsOfStep(entry, count);
   }
+}
+
+/** Returns the settings that decide a step's backoff. `firstMs` is the step's own first wait, if it has one. */
+function withStepBackoff(settings: QueueSettings, firstMs: number | undefined): QueueSettings {
+  if (firstMs === undefined) return settings;
+  const grownMs = Math.min(OWN_BACKOFF_GROWTH_MAX * firstMs, STEP_WAIT_MS_MAX);
+  return { ...settings, backoffMs: firstMs, backoffMaxMs: Math.max(settings.backoffMaxMs, grownMs) };
 }
 
 function isLeased(entry: Entry, leaseId: number): boolean {

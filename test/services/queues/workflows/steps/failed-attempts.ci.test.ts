@@ -1,7 +1,7 @@
 /** The records about a step's failures, and what a job shows of them. */
 import { describe, expect, test } from "bun:test";
 import { fromStepRecord, toStepRecord } from "../../../../../src/services/queues/workflows/steps/step-format.ts";
-import { STEP_RECORDS_MAX } from "../../../../../src/wire/jobs.ts";
+import { STEP_RECORDS_MAX, STEP_WAIT_MS_MAX } from "../../../../../src/wire/jobs.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { exchange, failure, leasedJob, NEW_WORKER, storeAll } from "./failing-jobs.ts";
 
@@ -40,6 +40,19 @@ describe("a backoff", () => {
     expect(backoffsMs[0]).toBeWithin(4000, 5000);
     expect(backoffsMs[1]).toBeWithin(200, 250);
     expect(backoffsMs[2]).toBe(7);
+  });
+
+  test.each([
+    ["doubles beyond the queue's cap", 3_600_000, 7, [64 * 3_600_000, 80 * 3_600_000]],
+    ["stops at 128 times its first wait", 3_600_000, 20, [128 * 3_600_000, 128 * 3_600_000 + 1]],
+    ["stops at the queue's cap if that is greater", 100, 20, [60_000, 60_001]],
+    ["stops at the longest wait", STEP_WAIT_MS_MAX / 2, 20, [STEP_WAIT_MS_MAX, STEP_WAIT_MS_MAX + 1]],
+  ])("of a step's own %s", async (_name, backoffMs, attempt, [minMs, limitMs]) => {
+    await using cluster = new PayloadCluster();
+    const { queue, job } = await leasedJob(cluster, { backoffMs: 1000, backoffMaxMs: 60_000 });
+    const retry = failure("retry", attempt);
+    const [{ steps }] = await storeAll(queue, job, [{ ...retry, value: { ...retry.value, backoffMs } }]);
+    expect(steps[0].ms).toBeWithin(minMs, limitMs);
   });
 
   test("is shown as a retry with its error, also after a restart, until the step has succeeded", async () => {
