@@ -12,10 +12,16 @@ from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 
 def reports_of(pico, job):
-    """Returns the stored reports, with the repeats in parentheses."""
+    """Returns the stored reports, and in parentheses the repeats, of which only the numbers are stored."""
     events = [json.loads(record.text) for record in pico.stream(job.output_stream()).read()]
-    reports = [event for event in events if event["type"] == "progress"]
-    return " ".join(f"({report['value']})" if report.get("repeat") else str(report["value"]) for report in reports)
+    numbered = [event["value"] for event in events if event["type"] == "progress" and "step" not in event]
+    reports = []
+    for event in events:
+        if event["type"] == "progress":
+            reports.append(str(event["value"]))
+        elif event["type"] == "repeated":
+            reports.extend(f"({value})" for value in numbered[event["from"] : event["to"]])
+    return " ".join(reports)
 
 
 def failing_once():
@@ -60,8 +66,7 @@ def test_each_wake_marks_the_reports_before_its_last_stored_call(pico, queue, st
     job.result(WAIT_SECONDS_MAX, on_progress=every.append, skip_repeats=False)
     job.result(on_progress=fresh.append)
     assert reports_of(pico, job) == "5 25 (5) (25) 60 (5) (25) (60) 100"
-    assert every == [5, 25, 5, 25, 60, 5, 25, 60, 100]
-    assert fresh == [5, 25, 60, 100]
+    assert every == fresh == [5, 25, 60, 100]
 
 
 def test_a_snooze_and_a_redrive_mark_no_report_within_a_step_or_after_the_last_stored_one(pico, queue):
@@ -143,6 +148,42 @@ def test_a_report_before_a_stored_step_is_marked_only_if_an_earlier_delivery_has
     job = queue.job(queue.send(None, output=True))
     queue.work(handler, until_empty=True)
     assert reports_of(pico, job) == "5 retrying (5) (retrying) (5)"
+
+
+def test_a_loop_sends_each_report_once_and_a_reader_that_starts_over_gets_them_all(queue, monkeypatch):
+    attempt = queue._transport.attempt
+    bodies = []
+    texts = [f"round {number} é".ljust(20_000) for number in range(12)]
+
+    def handler(job):
+        for number, text in enumerate(texts):
+            job.report(text)
+            job.wait_for(f"go {number}", timeout=3600)
+
+    monkeypatch.setattr(queue._transport, "attempt", lambda request: bodies.append(request.body or b"") or attempt(request))
+    job = queue.job(queue.send(None, output=True))
+    for number in range(len(texts)):
+        queue.work(handler, until_idle=True)
+        job.signal(f"go {number}")
+    queue.work(handler, until_empty=True)
+
+    collected = []
+    job.result(WAIT_SECONDS_MAX, on_attempt=lambda _: collected.clear(), on_progress=collected.append)
+    assert collected == texts
+    assert sum(body.count(b'"round ') for body in bodies) == len(texts)
+
+
+def test_the_repeats_are_written_while_the_next_step_runs(pico, queue):
+    def handler(delivered):
+        delivered.report("title")
+        delivered.wait_for("go", timeout=3600)
+        delivered.step("write", wait_until, lambda: reports_of(pico, job) == "title (title)")
+
+    job = queue.job(queue.send(None, output=True))
+    queue.work(handler, until_idle=True)
+    job.signal("go")
+    queue.work(handler, until_idle=True)
+    assert job.describe().outcome == "succeeded"
 
 
 def test_a_step_is_stored_without_waiting_for_an_earlier_report(queue, monkeypatch):

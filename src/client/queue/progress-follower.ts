@@ -4,7 +4,8 @@
  * `onAttempt` tells the caller to discard what it has collected. But only a part of the job then runs again: the code outside steps after
  * a new start, or one step after it has failed. So the other reports are passed on again from memory. Each goes to its old position, as
  * the part that runs again gets there. For example, a handler reports "Title", and its step reports "Text". In the next delivery, "Text" is
- * held back until the handler has made one report.
+ * held back until the handler has made one report. The output has only the numbers of the reports that a replay repeats, so those too come
+ * from memory.
  */
 import { elementsOf, membersOf } from "../../lib/encoding/json-text.ts";
 
@@ -29,13 +30,15 @@ export class ProgressFollower {
   #held: Report[] = [];
   /** The attempt in which each step has last reported. A step that has crashed repeats its number, so this includes `#startCount`. */
   readonly #runByStep = new Map<string, string>();
+  /** The reports from outside steps, by the numbers that `repeated` events use. */
+  readonly #numbered: Report[] = [];
   #startCount = 0;
 
   constructor(private readonly callbacks: ProgressCallbacks) {}
 
   /** Takes the JSON text of an array of events, and calls their callbacks one at a time. */
   async follow(events: string): Promise<void> {
-    const { onAttempt, skipRepeats } = this.callbacks;
+    const { onAttempt, onProgress, skipRepeats } = this.callbacks;
     for (const event of elementsOf(events)) {
       const members = membersOf(event);
       if (skipRepeats && members.get("repeat") === "true") continue;
@@ -46,10 +49,15 @@ export class ProgressFollower {
         await this.#startOver(null, attempt);
       } else if (type === '"step_failed"') {
         await this.#startOver(JSON.parse(members.get("step") ?? "null"), attempt);
-      } else if (type === '"progress"') {
-        const json = members.get("value") ?? "null";
-        if (onAttempt === undefined) await this.#notify(json);
-        else await this.#addReport({ step: JSON.parse(members.get("step") ?? "null"), json }, attempt);
+      } else if (type === '"repeated"') {
+        const reports = this.#numbered.slice(Number(members.get("from")), Number(members.get("to")));
+        for (const report of reports) await this.#addReport(report, attempt);
+      } else if (type === '"progress"' && onAttempt === undefined) {
+        await this.#notify(members.get("value") ?? "null");
+      } else if (type === '"progress"' && onProgress !== undefined) {
+        const report = { step: JSON.parse(members.get("step") ?? "null"), json: members.get("value") ?? "null" };
+        if (report.step === null && members.get("repeat") !== "true") this.#numbered.push(report);
+        await this.#addReport(report, attempt);
       }
     }
   }

@@ -12,11 +12,15 @@ const AT_ONCE = { sleepAfterMs: 0 };
 const withOutput = () => Scene.withJob({}, { output: true });
 const outputUrl = async ({ node, job }: Scene) => `${node.url}/_sys/queues/jobs/messages/${(await job.describe()).ref}/output`;
 
-/** Returns the stored reports, with the repeats in parentheses. */
+/** Returns the stored reports. The repeats, of which only the numbers are stored, are in parentheses. */
 async function reportsOf(scene: Scene): Promise<string> {
   const { events } = await (await fetch(`${await outputUrl(scene)}?from=0`)).json();
-  const reports = events.filter(({ type }) => type === "progress");
-  return reports.map(({ value, repeat }) => (repeat === true ? `(${value})` : value)).join(" ");
+  const numbered = events.filter(({ type, step }) => type === "progress" && step === undefined);
+  const reports = events.flatMap(({ type, value, from, to }) => {
+    if (type === "repeated") return numbered.slice(from, to).map((event) => `(${event.value})`);
+    return type === "progress" ? [value] : [];
+  });
+  return reports.join(" ");
 }
 
 function order(charge: unknown = "charged") {
@@ -49,7 +53,7 @@ test.each([
   expect(await reportsOf(scene)).toBe("5 25 (5) (25) 60 (5) (25) (60) 100");
 });
 
-test("readers and the command skip the repeats by default", async () => {
+test("readers and the command get no repeat, whatever skipRepeats is", async () => {
   await using scene = await withOutput();
   await runOrder(scene);
   const { ref } = await scene.job.describe();
@@ -59,7 +63,7 @@ test("readers and the command skip the repeats by default", async () => {
     const fresh = [];
     await job.result({ onProgress: (...values) => all.push(...values), skipRepeats: false });
     await job.result({ onProgress: (value) => fresh.push(value) });
-    expect(all).toEqual([5, 25, 5, 25, 60, 5, 25, 60, 100]);
+    expect(all).toEqual([5, 25, 60, 100]);
     expect(fresh).toEqual([5, 25, 60, 100]);
   }
   await expect(scene.job.result({ skipRepeats: "yes" as never })).rejects.toThrow("pass true or false");
@@ -145,7 +149,7 @@ test("a replay does not wait for the write of a report, which is stored before t
   const outcomes = [];
   const handler = async (job) => {
     const write = Promise.withResolvers<void>();
-    scene.intercept = (_url, body, send) => (body.includes('"progress":') ? write.promise.then(send) : send());
+    scene.intercept = (_url, body, send) => (/"(progress|repeated)":/.test(body) ? write.promise.then(send) : send());
     outcomes.push(await Promise.race([job.report(5).then(() => "goes on"), letPromisesSettle().then(() => "waits")]));
     write.resolve();
     await job.sleep("night", DAY_MS);
@@ -158,7 +162,7 @@ test("a replay does not wait for the write of a report, which is stored before t
   expect(await reportsOf(scene)).toBe("5 (5)");
 });
 
-test("the repeats are marked although the earlier deliveries have together reported more than is compared", async () => {
+test("a reader gets no repeat of many reports that are made at once", async () => {
   await using scene = await withOutput();
   const parts = Array.from({ length: 100 }, (_, part) => `part ${part}`.padEnd(4000));
   const handler = async (job) => {

@@ -3,7 +3,8 @@
 `on_attempt` tells the caller to discard what it has collected. But only a part of the job then runs again: the code outside steps after a
 new start, or one step after it has failed. So the other reports are passed on again from memory. Each goes to its old position, as the
 part that runs again gets there. For example, a handler reports "Title", and its step reports "Text". In the next delivery, "Text" is held
-back until the handler has made one report.
+back until the handler has made one report. The output has only the numbers of the reports that a replay repeats, so those too come from
+memory.
 """
 
 from __future__ import annotations
@@ -41,6 +42,8 @@ class ProgressFollower:
         self._held: deque[_Report] = deque()
         #: The attempt in which each step has last reported. A step that has crashed repeats its number, so this includes `_start_count`.
         self._run_by_step: dict[str, tuple[int, int]] = {}
+        #: The reports from outside steps, by the numbers that `repeated` events use.
+        self._numbered: list[_Report] = []
         self._start_count = 0
 
     def follow(self, event: Document) -> None:
@@ -51,10 +54,16 @@ class ProgressFollower:
             self._start_over(None, event["attempt"])
         elif event["type"] == "step_failed":
             self._start_over(event["step"], event["attempt"])
+        elif event["type"] == "repeated":
+            for report in self._numbered[event["from"] : event["to"]]:
+                self._add_report(report, 0)
         elif event["type"] == "progress" and self._on_attempt is None:
             _call(self._on_progress, event.get("value"))
-        elif event["type"] == "progress":
-            self._add_report(_Report(event.get("step"), event.get("value")), event.get("attempt", 0))
+        elif event["type"] == "progress" and self._on_progress is not None:
+            report = _Report(event.get("step"), event.get("value"))
+            if report.step is None and event.get("repeat") is not True:
+                self._numbered.append(report)
+            self._add_report(report, event.get("attempt", 0))
 
     def release_all(self) -> None:
         """Passes on all reports that are held back. Call it when the job has ended."""

@@ -3,8 +3,8 @@
  *
  * In each delivery, the handler starts from the top. Stored steps do not run again, but the code between them does, and makes its reports
  * again. So a report may be a repeat if it is made outside any step, before the handler is back at the last operation that an earlier
- * delivery has stored, or has got the last result that was stored before this delivery. The worker flags such a report, and the server
- * compares it with the stored ones.
+ * delivery has stored, or has got the last result that was stored before this delivery. It is a repeat if the output has it
+ * already (`working/known-reports.ts`).
  */
 import { acceptsReplayedReports } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";

@@ -115,14 +115,6 @@ export function progressEvents({ progress, steps }: Report, repeats: ReadonlySet
   });
 }
 
-export function withoutRepeatFlag(text: string): string {
-  return text.endsWith(REPEAT_ENDING) ? `${text.slice(0, -REPEAT_ENDING.length)}}` : text;
-}
-
-export function isStartedEvent(text: string): boolean {
-  return text.startsWith('{"type":"started"');
-}
-
 export function isResultEvent(text: string): boolean {
   return text.startsWith('{"type":"result"');
 }
@@ -155,9 +147,9 @@ export function valuesOfReport(text: string): Pick<Report, "progress" | "result"
 }
 
 /** Encodes a report for the call to the coordinator. Keep this layout, since the coordinator may run the previous release. */
-export function encodeReport({ receipt, seq, isStart, progress, replayed, steps, failedStep, result }: Report): string {
+export function encodeReport({ receipt, seq, isStart, progress, replayed, repeated, steps, failedStep, result }: Report): string {
   // Cut off the closing brace, and add the values as they are, because they are JSON text already.
-  const head = JSON.stringify({ receipt, seq, isStart, replayed, steps, failedStep }).slice(0, -1);
+  const head = JSON.stringify({ receipt, seq, isStart, replayed, repeated, steps, failedStep }).slice(0, -1);
   return `${head},"progress":[${progress.join(",")}]${result === null ? "" : `,"result":${result}`}}`;
 }
 
@@ -169,6 +161,7 @@ export function decodeReport(text: string): Report {
     isStart: members.get("isStart") === "true",
     progress: elementsOf(members.get("progress") ?? "[]"),
     replayed: JSON.parse(members.get("replayed") ?? "[]"),
+    repeated: JSON.parse(members.get("repeated") ?? "[]"),
     steps: JSON.parse(members.get("steps") ?? "[]"),
     failedStep: JSON.parse(members.get("failedStep") ?? "null") ?? undefined,
     result: members.get("result") ?? null,

@@ -10,8 +10,12 @@ import type { OutputPage } from "../definitions/queue-service.ts";
 export const END_WITHOUT_RESULT = removedEvent("succeeded").text;
 const REPORT_START = `{"type":"progress","value":{"${RESULT_ERROR_MEMBER}":`;
 
+export function isResultError(event: string): boolean {
+  return event.startsWith(REPORT_START);
+}
+
 export function withoutResultErrors(page: OutputPage): OutputPage {
-  return { ...page, events: page.events.filter((event) => !event.startsWith(REPORT_START)) };
+  return { ...page, events: page.events.filter((event) => !isResultError(event)) };
 }
 
 /** Puts the worker's reason, if it has given one, into a page that ends without a result. `latestEvents` are the last of the output. */

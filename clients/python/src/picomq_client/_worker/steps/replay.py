@@ -1,6 +1,6 @@
 """Knows whether the handler is *replaying*: on its way back to the last call or result that was stored before this delivery.
 
-Only a report that it makes meanwhile, outside steps, can be a repeat. The server then compares it with the stored ones.
+Only a report that it makes meanwhile, outside steps, can be a repeat. It is one if the output has it already (`known_reports.py`).
 """
 
 from __future__ import annotations
