@@ -14,6 +14,9 @@
  *   caller first calls `learnResults`.
  *
  * A report prepares its append before it takes the lock. That may need the database, and an ending must not wait for that.
+ *
+ * A job that is being taken as a message is in the same position: its end may be stored already, in the steps of its taker. So it counts as
+ * a job with an unknown result, and `learnResults` has the take decided. The job may have ended by the time that returns.
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { type ErrorCode, isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
@@ -41,8 +44,9 @@ export function isTransientFailure({ code }: PicoError): boolean {
  */
 export async function learnResults(context: QueueContext, entries: Iterable<Entry>): Promise<void> {
   const { state, queueId, outputLocks } = context;
-  const unknown = Array.from(entries).filter(({ result }) => result === "unknown");
+  const unknown = Array.from(entries).filter(isUndecided);
   await mapConcurrently(unknown, CONCURRENT_READS_MAX, async (entry) => {
+    if (entry.traits?.take !== undefined) await context.decideTake(entry);
     const origin = originOfEntry(state, entry);
     if (origin === null) return;
     const name = outputName(state.config.settings.source, queueId, origin);
@@ -57,7 +61,11 @@ export async function learnResults(context: QueueContext, entries: Iterable<Entr
  * its output stream.
  */
 export function hasUnknownResult({ state }: QueueContext, entry: Entry | null | undefined): entry is Entry & { result: "unknown" } {
-  return entry?.result === "unknown" && originOfEntry(state, entry) !== null;
+  return entry !== null && entry !== undefined && isUndecided(entry) && originOfEntry(state, entry) !== null;
+}
+
+function isUndecided({ result, traits, state }: Entry): boolean {
+  return result === "unknown" || (traits?.take !== undefined && state !== "settled");
 }
 
 async function endsWithResult({ jobStreams }: QueueContext, name: string): Promise<boolean> {

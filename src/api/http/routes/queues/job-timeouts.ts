@@ -7,7 +7,9 @@ import { onQueue } from "./queue-permissions.ts";
 import { FAMILY, jobsOf, WITH_BODY } from "./queues.ts";
 
 const Name = t.String({ minLength: 1, maxLength: STEP_NAME_CHARACTERS_MAX, description: "The name of the wait" });
-const TimedOut = t.Boolean({ description: "False if the job has not reached that wait, has got its signal, or has ended" });
+const TimedOut = t.Boolean({
+  description: "False if the job has not reached that wait, has got its signal, can take a message, or has ended",
+});
 
 export const timeOut = routeOf(FAMILY)({
   method: "POST",

@@ -51,7 +51,7 @@ export interface EndingJob {
   readonly ids: RecordIds | null;
   /** Where the job was first sent, if it is deferred and a copy that a redrive has appended. It then has neither `ids` nor an entry. */
   readonly firstOrigin?: JobOrigin | undefined;
-  /** The earlier job, if this one is a duplicate. */
+  /** The earlier job, if this one is a duplicate or has been taken as a message. */
   readonly duplicateOf?: JobOrigin | null;
   /** The reference of a duplicate's parent, if the duplicate was sent as a child job. */
   readonly parent?: string | null;

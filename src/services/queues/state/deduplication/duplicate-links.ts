@@ -7,6 +7,9 @@
  *
  * A duplicate may have been sent as a child job. Its parent then depends on the original instead, so the link also has the parent's
  * reference.
+ *
+ * A job that was taken as a message is linked to its taker in the same way. It shares the taker's fate, so it keeps no child from being
+ * cancelled.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
 import type { OriginalOfDuplicate, QueueRecord } from "../format/record.ts";
@@ -32,6 +35,8 @@ export class DuplicateLinks implements StateTable {
   readonly #added: OriginalOfDuplicate[] = [];
   /** The parents of those duplicates that have one. */
   readonly #parents = new Map<string, string>();
+  /** The references that are those of taken jobs, and not of duplicates. */
+  readonly #taken = new Set<string>();
   /**
    * By original, the parents of its duplicates, with null for a duplicate that has no parent. It is built on demand, since most queues
    * never ask.
@@ -50,6 +55,10 @@ export class DuplicateLinks implements StateTable {
 
   find(duplicate: JobOrigin): JobOrigin | null {
     return this.#originals.get(keyOf(duplicate)) ?? null;
+  }
+
+  isTaken(job: JobOrigin): boolean {
+    return this.#taken.has(keyOf(job));
   }
 
   /**
@@ -78,15 +87,22 @@ export class DuplicateLinks implements StateTable {
   }
 
   #indexParent(duplicateRef: string, original: JobOrigin): void {
-    if (this.#parentsByOriginal === null) return;
+    if (this.#parentsByOriginal === null || this.#taken.has(duplicateRef)) return;
     const parents = this.#parentsByOriginal.get(keyOf(original)) ?? new Set();
     parents.add(this.#parents.get(duplicateRef) ?? null);
     this.#parentsByOriginal.set(keyOf(original), parents);
   }
 
   add(duplicate: JobOrigin, original: JobOrigin, parent?: string): void {
+    this.#addRow(toRow(keyOf(duplicate), original, parent));
+  }
+
+  addTaken(message: JobOrigin, taker: JobOrigin): void {
+    this.#addRow({ ...toRow(keyOf(message), taker), isTaken: true });
+  }
+
+  #addRow(row: OriginalOfDuplicate): void {
     if (this.#originals.size >= DUPLICATE_LINKS_MAX) this.#evict();
-    const row = toRow(keyOf(duplicate), original, parent);
     this.put(row);
     this.#added.push(row);
   }
@@ -94,7 +110,8 @@ export class DuplicateLinks implements StateTable {
   /**
    * Adds a link without marking it for the next write, as a load does. It evicts nothing, because `whereIs` cannot answer during a load.
    */
-  put({ duplicateRef, original, parent }: OriginalOfDuplicate): void {
+  put({ duplicateRef, original, parent, isTaken }: OriginalOfDuplicate): void {
+    if (isTaken === true) this.#taken.add(duplicateRef);
     this.#originals.set(duplicateRef, original);
     if (parent !== undefined) this.#parents.set(duplicateRef, parent);
     this.#indexParent(duplicateRef, original);
@@ -126,25 +143,28 @@ export class DuplicateLinks implements StateTable {
   *#current(): Generator<OriginalOfDuplicate> {
     for (const [key, original] of this.#originals) {
       if (this.whereIs(original) === "ended") this.#delete(key);
-      else yield toRow(key, original, this.#parents.get(key));
+      else yield { ...toRow(key, original, this.#parents.get(key)), ...(this.#taken.has(key) && { isTaken: true }) };
     }
   }
 
   #delete(key: string): void {
     this.#originals.delete(key);
     this.#parents.delete(key);
+    this.#taken.delete(key);
     this.#parentsByOriginal = null;
   }
 
   #evict(): void {
     this.#evictOldest((original) => this.whereIs(original) !== "source");
+    // Messages can be far more numerous than duplicates, and only a duplicate's link keeps a parent from losing its child.
+    this.#evictOldest((_original, key) => this.#taken.has(key));
     this.#evictOldest(() => true);
   }
 
-  #evictOldest(mayGo: (original: JobOrigin) => boolean): void {
+  #evictOldest(mayGo: (original: JobOrigin, key: string) => boolean): void {
     for (const [key, original] of this.#originals) {
       if (this.#originals.size <= LINKS_AFTER_EVICTION) return;
-      if (mayGo(original)) this.#delete(key);
+      if (mayGo(original, key)) this.#delete(key);
     }
   }
 }

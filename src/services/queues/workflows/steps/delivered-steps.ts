@@ -11,12 +11,16 @@ import type { JobStreamsContext } from "../../results/storage/job-streams.ts";
 import type { Entry } from "../../state/entries/entry.ts";
 import { mayBeDeathOfChild } from "./call-format.ts";
 import { mayReplaceSignal } from "./step-format.ts";
+import type { Messages } from "./steps.ts";
 
 export class DeliveredSteps {
-  constructor(private readonly context: JobStreamsContext) {}
+  constructor(
+    private readonly context: JobStreamsContext,
+    private readonly messages: Pick<Messages, "mayOffer">,
+  ) {}
 
   /**
-   * Returns the steps to send, or undefined if the worker must request them. That is so if they are large or not in memory, and in four
+   * Returns the steps to send, or undefined if the worker must request them. That is so if they are large or not in memory, and in five
    * cases in which the request has an effect that the job needs:
    *
    * 1. The job's last attempt has failed because of an invalid signal, or a signal has been replaced (`signal-replacement.ts`). The request
@@ -24,10 +28,11 @@ export class DeliveredSteps {
    * 2. A redrive has moved the job, so it has a new entry. The request notes on that entry what the job waits for.
    * 3. A child of the job has died. After a failover the entry does not know that, and the request tells it.
    * 4. The job is the replacement of a rerun, and may have kept an open call. The request notes that on its entry, as in case 2.
+   * 5. The job waits for a message, and one may have come. The response offers it.
    */
   of(entry: Entry, nowMs: number): LeasedJob["steps"] {
     const { state, jobStreams, queueId } = this.context;
-    if (positionOfInvalidSignal(state.details.of(entry)?.failedStep) !== null) return undefined;
+    if (this.messages.mayOffer(entry) || positionOfInvalidSignal(state.details.of(entry)?.failedStep) !== null) return undefined;
     const origin = entry.traits?.firstOrigin === undefined ? originOfEntry(state, entry) : null;
     if (origin === null || state.reruns.findByReplacement(origin) !== undefined) return undefined;
     const texts = jobStreams.textsInMemory(stepStreamName(queueId, origin), DELIVERED_STEPS_BYTES_MAX);

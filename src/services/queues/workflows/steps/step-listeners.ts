@@ -6,6 +6,8 @@
  * A listener gets a response once its job has news, which takes two things: the entry has the flag `isWoken` (set by `wake` in `waits.ts`),
  * and the job's steps have records that the worker lacks. If the flag is set but the worker has all records, the worker has already acted
  * on that wake. The flag is then cleared, because it would otherwise end the job's next sleep at once.
+ *
+ * A job that waits for the next job of its key listens in the same way, and also has news while that job may be offered to it.
  */
 import { Wakeup } from "../../../../lib/async/wakeup.ts";
 import { changed } from "../../../coordination/state-log.ts";
@@ -29,15 +31,17 @@ export class StepListeners {
   constructor(
     private readonly context: QueueContext,
     private readonly streams: StepStreams,
+    private readonly mayOffer: (entry: Entry) => boolean,
   ) {}
 
   /** Waits up to `waitMs` until any of the jobs has news or has lost its lease. Returns the jobs for which neither has happened. */
   async listen(jobs: readonly ListeningJob[], waitMs: number): Promise<ListeningJob[]> {
     const { clock, work, ended, queue } = this.context;
     const untilMs = clock.monotonicMs() + waitMs;
+    const mayHaveNews = this.#mayHaveNews;
     for (;;) {
       // Clear the outdated wakes first. For a job that passes `mayHaveNews` after that, there is something to tell.
-      await Promise.all(jobs.filter(mayHaveNews).map((job) => this.#removeWakeIfSeen(job)));
+      await Promise.all(jobs.filter(({ entry }) => entry.traits?.isWoken === true).map((job) => this.#removeWakeIfSeen(job)));
       const leftMs = untilMs - clock.monotonicMs();
       if (leftMs < 1 || jobs.some(mayHaveNews)) return jobs.filter((job) => !mayHaveNews(job));
       using wakeup = new Wakeup(ended);
@@ -52,8 +56,11 @@ export class StepListeners {
 
   /** Call it after waking jobs. Those that have been woken together then share a response. */
   notify(): void {
-    for (const [wakeup, jobs] of this.#wakeups) if (jobs.some(mayHaveNews)) wakeup.wake();
+    for (const [wakeup, jobs] of this.#wakeups) if (jobs.some(this.#mayHaveNews)) wakeup.wake();
   }
+
+  /** Whether the listener may need a response: the job has been woken or has a message, or its worker has lost the lease. */
+  readonly #mayHaveNews = (job: ListeningJob): boolean => !hasLease(job) || job.entry.traits?.isWoken === true || this.mayOffer(job.entry);
 
   /** Clears `isWoken` if the worker already has all of the job's records. */
   async #removeWakeIfSeen(job: ListeningJob): Promise<void> {
@@ -73,9 +80,4 @@ export class StepListeners {
 
 function hasLease({ entry, leaseId }: ListeningJob): boolean {
   return entry.state === "leased" && entry.leaseId === leaseId;
-}
-
-/** Whether the listener may need a response: the job has been woken, or its worker has lost the lease. */
-function mayHaveNews(job: ListeningJob): boolean {
-  return !hasLease(job) || job.entry.traits?.isWoken === true;
 }

@@ -4,7 +4,7 @@
  *
  * A reference can outlive its record, because senders and child jobs keep it to send signals later. So three indirections are followed:
  *
- * - The reference of a job that was dropped as a duplicate leads to the original job.
+ * - The reference of a job that was dropped as a duplicate leads to the original job, and that of a taken job to its taker.
  * - A redrive out of a dead-letter queue moves a job, by appending a copy to the source. The job's first reference leads to that copy.
  * - The reference of a job that has been rerun leads to its replacement, except for the job's own workers.
  */
@@ -51,6 +51,8 @@ export class StepOwners {
 
   async #resolve(origin: JobOrigin): Promise<StepOwner | null> {
     const { jobs, intake } = this.deps;
+    const message = jobs.entryInSource(origin);
+    if (message?.traits?.take !== undefined) await this.context.decideTake(message);
     const entry = jobs.entryInSource(origin);
     // 1. If the job is waiting (for a time, a signal or children), its entry has all that is needed. Avoid reading its record, which may be
     //    days old and would have to be fetched from the object store.

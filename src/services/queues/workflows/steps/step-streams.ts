@@ -22,6 +22,7 @@ import { type SharedStepSummaries, StepSummaries, type StepSummary } from "./ste
 export class StepStreams extends StepReader {
   /** One lock for each stream name. */
   readonly #locks = new TurnsByName();
+  #beginLock: (name: string) => Promise<void> | null = () => null;
 
   constructor(
     private readonly context: JobStreamsContext,
@@ -73,7 +74,12 @@ export class StepStreams extends StepReader {
   withLock<Result>(name: string, work: () => Promise<Result>): Promise<Result> {
     // The work may create steps. From now on the queue must note which jobs end, so that their steps are deleted (`step-cleaner.ts`).
     this.context.state.stepCleanups.isTracking = true;
-    return this.#locks.run(name, work);
+    return this.#locks.run(name, () => this.#beginLock(name)?.then(work) ?? work());
+  }
+
+  /** Sets what runs first whenever a lock is taken. It finishes an earlier change of those steps, and returns null if there is none. */
+  beginLocksWith(begin: (name: string) => Promise<void> | null): void {
+    this.#beginLock = begin;
   }
 
   /** Makes sure that a job without steps can store its first one, and throws if it could not, as on a full disk. */

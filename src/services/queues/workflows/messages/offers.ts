@@ -1,0 +1,220 @@
+/**
+ * Lets a job of an ordered queue wait for the next job of its key, and take that as a message. The job that waits is called the taker. The
+ * key's chain of entries is its mailbox, so a message has the order, the durability and the deduplication of any job. A message that nobody
+ * takes runs by itself in its turn.
+ *
+ * The taker's worker stores a wait with the mark `forNext`. While that is open, the responses to its requests about steps offer it the job
+ * behind the taker. The worker may check the body first, and then takes that job (`takes.ts`) or declines it.
+ *
+ * Invariants:
+ * - A job is taken only by a request of the worker that has the taker's lease. Its arrival only wakes the taker.
+ * - Only the job directly behind the taker is offered, so a job that cannot be taken is never overtaken.
+ * - A wait does not time out while a message that came in time can be taken, or may still be unread.
+ */
+import type { StoredRecord } from "../../../../engine/records/record.ts";
+import { EMPTY_BYTES } from "../../../../lib/bytes.ts";
+import { PicoError } from "../../../../lib/errors.ts";
+import { requireFeature } from "../../../../metadata/commands/features.ts";
+import { isCompacted } from "../../../../metadata/commands/stream-options.ts";
+import { formatRef, isSameOrigin, type JobOrigin, refPrefixOf, waitsForNext } from "../../../../wire/jobs.ts";
+import { streamsOf } from "../../../cluster/units.ts";
+import { type QueueContext, sentJobOfEntry } from "../../core/context.ts";
+import { originOfEntry } from "../../core/endings/ending-job.ts";
+import type { Intake } from "../../core/intake/intake.ts";
+import type { Job, NewStep, Offer } from "../../definitions/queue-service.ts";
+import { originOf } from "../../definitions/record-headers.ts";
+import type { Jobs } from "../../jobs/jobs.ts";
+import type { Entry } from "../../state/entries/entry.ts";
+import { headOf } from "../../state/entries/key-chains.ts";
+import type { StepStreams } from "../steps/step-streams.ts";
+import type { Messages } from "../steps/steps.ts";
+import { type Waits, wake } from "../steps/waits.ts";
+import { HAS_RUN, readMessage } from "./takeable.ts";
+import type { Takes } from "./takes.ts";
+
+const DECLINED = "the worker of that job has declined it, as it does if the body does not match its schema";
+
+/** The job behind a taker, if it can be taken. */
+interface Candidate {
+  readonly entry: Entry;
+  readonly origin: JobOrigin;
+  readonly record: StoredRecord;
+  readonly value: string;
+}
+
+interface Refusal {
+  readonly taker: Entry;
+  readonly reason: string;
+  /** Set if a worker has declined the job. The worker of a later lease may have another schema, and gets the offer again. */
+  readonly leaseId?: number;
+}
+
+interface OffersDeps {
+  readonly intake: Intake;
+  readonly jobs: Jobs;
+  readonly streams: StepStreams;
+  readonly takes: Takes;
+}
+
+export class Offers implements Messages {
+  /** By message, why it is not offered. It is not stored, because its record or its taker's worker tells that again. */
+  readonly #refusals = new WeakMap<Entry, Refusal>();
+  /** The keys of takers. A taker's record may be days old, and would otherwise be fetched from the object store for each message. */
+  readonly #keys = new WeakMap<Entry, Uint8Array>();
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: OffersDeps,
+  ) {}
+
+  checkWait(taker: Entry): void {
+    const problem = "the job cannot wait for the next job of its key";
+    if (!this.context.state.config.settings.ordered) throw new PicoError("conflict", `${problem}; use a queue that is ordered`);
+    if (taker.keyHash === 0) throw new PicoError("conflict", `${problem}, because it has no key; send it with one`);
+    if (this.#isSourceCompacted) {
+      const remedy = "use a source without compaction";
+      throw new PicoError("conflict", `${problem}, because the source is compacted, and that job would replace this one; ${remedy}`);
+    }
+    requireFeature(this.context.view, "nextJobs");
+  }
+
+  mayOffer(taker: Entry): boolean {
+    return this.#hasDueMessage(taker) && !this.#isPaused(taker);
+  }
+
+  async offerTo(taker: Entry): Promise<Offer | null> {
+    this.wakeIfPaused(taker);
+    const candidate = this.mayOffer(taker) ? await this.#examine(taker) : null;
+    return candidate === null ? null : { ref: this.#refOf(candidate.origin), value: candidate.value };
+  }
+
+  wakeIfPaused(taker: Entry): void {
+    if (this.#hasDueMessage(taker) && this.#isPaused(taker)) wake(this.context.state, taker, this.context.nowMs());
+  }
+
+  decline(taker: Entry, ref: string): void {
+    const origin = taker.next === null ? null : originOfEntry(this.context.state, taker.next);
+    if (taker.next === null || origin === null || this.#refOf(origin) !== ref) return;
+    this.#refusals.set(taker.next, { taker, reason: DECLINED, leaseId: taker.leaseId });
+  }
+
+  async take(taker: Entry, { name: wait, took }: NewStep, from: number): Promise<boolean> {
+    const { leaseId } = taker;
+    const candidate = taker.traits?.wait?.name === wait && this.mayOffer(taker) ? await this.#examine(taker) : null;
+    if (candidate === null || this.#refOf(candidate.origin) !== took) return false;
+    // Anything may have changed during the read. From here to the start of the take, nothing is awaited.
+    const isCurrent = taker.state === "leased" && taker.leaseId === leaseId && taker.next === candidate.entry;
+    if (!isCurrent || !this.mayOffer(taker)) return false;
+    return this.deps.takes.take(taker, candidate, wait, from);
+  }
+
+  endTaken(taker: Entry, waits: Waits): Promise<void> | null {
+    return this.deps.takes.endTaken(taker, waits);
+  }
+
+  async holdsBackTimeout(taker: Entry, untilMs: number): Promise<boolean> {
+    if (!(await this.deps.intake.messages.isNextKnown(taker, untilMs))) return true;
+    for (;;) {
+      const { next } = taker;
+      if (next === null || next.sinceMs > untilMs) return false;
+      await this.#examine(taker);
+      // A message that is only paused or withheld has no refusal.
+      if (taker.next === next) return this.#reasonAgainst(taker, next) === null;
+    }
+  }
+
+  /** Adds to a lookup why the job is not taken, although an earlier job of its key waits for the next one. */
+  async withObstacle(job: Job): Promise<Job> {
+    const { state } = this.context;
+    if (job.state !== "ready" || !state.config.settings.ordered || !state.stepCleanups.isTracking) return job;
+    const found = await this.deps.jobs.findLatest(originOf(job));
+    const entry = found === null ? undefined : state.entries.find(found.streamId, found.offset);
+    const taker = entry === undefined ? undefined : headOf(entry);
+    if (taker === undefined || taker === entry || !waitsForNext(taker.traits?.wait)) return job;
+
+    await this.#examine(taker);
+    const blockedBy = originOfEntry(state, taker);
+    const obstacle = taker.next === null ? null : this.#describeObstacle(taker, taker.next);
+    const first = taker.next === null ? null : originOfEntry(state, taker.next);
+    if (blockedBy === null || obstacle === null || first === null) return job;
+    const subject = isSameOrigin(first, originOf(job)) ? "this job" : `the job ${this.#refOf(first)}, which comes before this one,`;
+    const notTaken = `the job ${this.#refOf(blockedBy)} waits for a message, but ${subject} ${obstacle}`;
+    return { ...job, blockedBy: this.#refOf(blockedBy), notTaken };
+  }
+
+  #describeObstacle(taker: Entry, message: Entry): string | null {
+    const refusal = this.#refusals.get(message);
+    // A decline counts here even after the lease in which it was made.
+    const reason = this.#reasonAgainst(taker, message) ?? (refusal?.taker === taker ? refusal.reason : null);
+    if (reason !== null) return `cannot be taken, because ${reason}. It runs by itself once the waiting job has ended; or cancel it`;
+    if (this.#isPaused(taker)) return "is not taken while its key or the queue is paused";
+    return message.state === "delayed" ? "is not taken until its delay is over" : null;
+  }
+
+  /** Whether the job behind the taker is due, and nothing is known that speaks against taking it. */
+  #hasDueMessage(taker: Entry): boolean {
+    const { next } = taker;
+    return next?.state === "blocked" && waitsForNext(taker.traits?.wait) && this.#reasonAgainst(taker, next) === null;
+  }
+
+  /** Returns why the job cannot be taken, as far as that needs no read. */
+  #reasonAgainst(taker: Entry, message: Entry): string | null {
+    const { state } = this.context;
+    const { streams } = this.deps;
+    const refusal = this.#refusals.get(message);
+    if (refusal?.taker === taker && (refusal.leaseId ?? taker.leaseId) === taker.leaseId) return refusal.reason;
+    const origin = originOfEntry(state, message);
+    if (origin === null || message.leaseId !== 0 || !state.isSource(message.streamId)) return HAS_RUN;
+    if (streams.mayExistSoon(streams.nameOf(origin))) return "it has been sent a signal, which only its own handler can get";
+    // In these two cases the taker would be lost at its next delivery, and its messages with it.
+    if (this.#isSourceCompacted) return "the source is compacted";
+    return state.isRemoved(taker) ? "the record of the waiting job has been removed" : null;
+  }
+
+  /** Reads the job behind the taker. Returns null if there is none or it cannot be taken, and then remembers any reason in its record. */
+  async #examine(taker: Entry): Promise<Candidate | null> {
+    const { state, records } = this.context;
+    const entry = taker.next;
+    const origin = entry === null ? null : originOfEntry(state, entry);
+    if (entry === null || origin === null || this.#reasonAgainst(taker, entry) !== null) return null;
+    const [key, record] = await Promise.all([this.#keyOf(taker), records.loadOne(entry)]);
+    if (key === null || record === null) return this.#refuse(taker, entry, "its record, or that of the waiting job, has been removed");
+    const body = readMessage(record, key);
+    if ("reason" in body) return this.#refuse(taker, entry, body.reason);
+    if (taker.next !== entry) return null;
+    // A read takes a record out of the cache, and the take that follows an offer needs it again.
+    records.remember(entry, record);
+    return { entry, origin, record, value: body.value };
+  }
+
+  #refuse(taker: Entry, message: Entry, reason: string): null {
+    this.#refusals.set(message, { taker, reason });
+    return null;
+  }
+
+  /** Returns null if the taker's record is gone. */
+  async #keyOf(taker: Entry): Promise<Uint8Array | null> {
+    const known = this.#keys.get(taker);
+    if (known !== undefined) return known;
+    const record = await this.context.records.loadOne(taker);
+    if (record === null) return null;
+    // The copy does not keep the record's page in memory.
+    const key = Uint8Array.from(sentJobOfEntry(this.context, taker, record).record.key ?? EMPTY_BYTES);
+    this.#keys.set(taker, key);
+    return key;
+  }
+
+  #isPaused({ keyHash }: Entry): boolean {
+    const { config, entries } = this.context.state;
+    return config.settings.paused || entries.keyWindows.pauses.has(keyHash);
+  }
+
+  get #isSourceCompacted(): boolean {
+    const { view, state } = this.context;
+    return streamsOf(view, state.config.settings.source).some(({ settings }) => isCompacted(settings));
+  }
+
+  #refOf(origin: JobOrigin): string {
+    return formatRef(refPrefixOf(this.context.queue), origin);
+  }
+}
