@@ -6,8 +6,10 @@ a last one with `Value`, which returns `Any`. With `object` in place of `Value`,
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeAlias, cast, overload
+
+from ._durations import Seconds
 
 if TYPE_CHECKING:
     # `typing.TypeVar` has no default before Python 3.13. Type checkers know this module even if it is not installed.
@@ -71,3 +73,52 @@ def returns_body(method: Callable[[Any], Any]) -> _JsonMethod:
     Overloads on `self` do not work: mypy ignores a bound there, and returns `Any` for each body that has an `Any` in it.
     """
     return cast(_JsonMethod, method)
+
+
+class _Next(Protocol[Body_co]):
+    @overload
+    def __call__(self, name: str, timeout: Seconds | None = None, *, parse: None = None) -> Body_co | None: ...
+
+    @overload
+    def __call__(self, name: str, timeout: Seconds | None = None, *, parse: Callable[[Any], Value]) -> Value | None: ...
+
+
+class _NextAsync(Protocol[Body_co]):
+    @overload
+    def __call__(self, name: str, timeout: Seconds | None = None, *, parse: None = None) -> Coroutine[Any, Any, Body_co | None]: ...
+
+    @overload
+    def __call__(
+        self, name: str, timeout: Seconds | None = None, *, parse: Callable[[Any], Value]
+    ) -> Coroutine[Any, Any, Value | None]: ...
+
+
+class _NextMethod(Protocol):
+    @overload
+    def __get__(self, instance: None, owner: object, /) -> Callable[..., Any]: ...
+
+    @overload
+    def __get__(self, instance: HasBody[JsonValue], owner: object, /) -> _Next[JsonValue]: ...
+
+    @overload
+    def __get__(self, instance: HasBody[Value], owner: object, /) -> _Next[Any]: ...
+
+
+class _NextAsyncMethod(Protocol):
+    @overload
+    def __get__(self, instance: None, owner: object, /) -> Callable[..., Any]: ...
+
+    @overload
+    def __get__(self, instance: HasBody[JsonValue], owner: object, /) -> _NextAsync[JsonValue]: ...
+
+    @overload
+    def __get__(self, instance: HasBody[Value], owner: object, /) -> _NextAsync[Any]: ...
+
+
+def returns_next_body(method: Callable[..., Any]) -> _NextMethod:
+    """Like `returns_body`, for `Job.next`."""
+    return cast(_NextMethod, method)
+
+
+def returns_next_body_async(method: Callable[..., Any]) -> _NextAsyncMethod:
+    return cast(_NextAsyncMethod, method)

@@ -106,3 +106,11 @@ async def type_arguments_are_optional(bare: Queue, new_job: NewJob, record: Reco
     client.queue("anything").send({})
     await queue.send_async(datetime.now())
     return bare.job(bare.send(None))
+
+
+async def messages_have_the_type_of_the_body(email: Job[Email], order: Job[Order]) -> None:
+    assert_type(email.next("reply", 60), Email | None)
+    assert_type(await email.next_async("reply"), Email | None)
+    assert_type(order.next("change", 60), Any | None)
+    assert_type(order.next("change", 60, parse=Order.model_validate), Order | None)
+    assert_type(await order.next_async("change", 60, parse=Order.model_validate), Order | None)

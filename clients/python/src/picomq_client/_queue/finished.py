@@ -28,7 +28,7 @@ class FinishedJob(Generic[Body_co]):
     first_ref: str
     #: The `id` that it was sent with.
     id: str | None
-    outcome: Literal["succeeded", "cancelled", "purged", "duplicate", "dead", "lost"]
+    outcome: Literal["succeeded", "cancelled", "purged", "duplicate", "taken", "dead", "lost"]
     #: The attempts since the send or the last redrive.
     attempts: int
     #: When it was first delivered, in seconds since 1970.
@@ -41,6 +41,8 @@ class FinishedJob(Generic[Body_co]):
     failed_step: str | None
     #: The reference of the earlier job, if this one is a duplicate.
     duplicate_of: str | None
+    #: The reference of the job that has taken this one as a message, if the outcome is `taken`.
+    taken_by: str | None = None
     #: The `first_ref` of the job that has called this one.
     parent: str | None
     priority: int
@@ -91,6 +93,7 @@ def _read_finished_job(transport: Transport, job: Document) -> FinishedJob:
         error=job.get("error"),
         failed_step=job.get("failedStep"),
         duplicate_of=job.get("duplicateOf"),
+        taken_by=job.get("takenBy"),
         parent=job.get("parent"),
         priority=job.get("priority", 0),
         result=job.get("result"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from functools import partial
@@ -20,7 +21,7 @@ from .._paths import REF
 from .._priority import priority_of
 from .._queue.base import QueueBase
 from .._records import Record, sent_id_of
-from .._value_types import Body_co
+from .._value_types import Body_co, returns_next_body, returns_next_body_async
 from .cancellation import Cancellation, is_in_error_listener
 from .children.new_children import NewChildren, Parent, encode_children
 from .django_project import count_atomic_blocks
@@ -32,6 +33,8 @@ from .steps import calling
 from .steps.attempts import NO_OPTIONS, StepAttempt, StepOptions, StopEvent, step_attempt_of
 from .steps.delivery import Delivery
 from .steps.guard import NO_GUARD
+from .steps.messages.next_call import NextCall
+from .steps.messages.taking import BodyParser, Taking
 from .steps.signal_values import SignalParser, parse_signal
 
 
@@ -194,7 +197,8 @@ class Job(Record[Body_co], StepRunner):
     def wait_for(self, name: str, timeout: Seconds | None = None, *, default: object = None, parse: SignalParser | None = None) -> Any:
         """Like `sleep`, but returns the value of `JobHandle.signal(name, value)` as soon as there is one, even if that came first.
 
-        Returns `default` if no signal comes within `timeout`. With None, it waits without a limit.
+        Returns `default` if no signal comes within `timeout`. With None, it waits without a limit. A signal answers one wait. For any
+        number of messages, use `next`.
 
         Args:
             parse: Checks the signal's value, and returns what the handler gets, as pydantic's `Model.model_validate` does. It runs in
@@ -210,6 +214,36 @@ class Job(Record[Body_co], StepRunner):
         """Like `wait_for`, for an `async def` handler."""
         steps = self._open_steps()
         return parse_signal(steps, name, await calling.wait_async(steps, "wait", name, timeout, default, parse), parse)
+
+    @returns_next_body
+    def next(self, name: str, timeout: Seconds | None = None, *, parse: BodyParser | None = None) -> Any:
+        """In an ordered queue, takes the next job of this job's key as a message, and returns its body as `json` would.
+
+        That job does not run by itself, and shares this job's fate and result. Until one comes, this job sleeps, as in `sleep`.
+
+        Call it while no step, wait or call is open, and in no race. Otherwise the job becomes a dead letter, because the loser of a race
+        would take a message that nothing reads.
+
+        Args:
+            name: Unique within the job, with at most 248 characters.
+            timeout: With 0, it takes only a job that is already there. With None, it waits without a limit.
+            parse: Checks a body before its job is taken, and returns what the handler gets, as pydantic's `Model.model_validate` does. It
+                runs in every delivery, and must have no effects. If it raises, `on_error` gets a warning, and that job runs by itself
+                once this one has ended.
+
+        Returns:
+            The body, or None if no job comes within `timeout`.
+        """
+        return self._start_taking(name, timeout, parse, None).wait()
+
+    @returns_next_body_async
+    async def next_async(self, name: str, timeout: Seconds | None = None, *, parse: BodyParser | None = None) -> Any:
+        """Like `next`, for an `async def` handler. Await it directly, and not in a task of its own, `asyncio.wait_for` or `timeout`."""
+        return await self._start_taking(name, timeout, parse, asyncio.get_running_loop()).wait_async()
+
+    def _start_taking(self, name: str, timeout: Seconds | None, parse: BodyParser | None, loop: asyncio.AbstractEventLoop | None) -> Taking:
+        call = NextCall(name, loop, key=self.key, is_ordered=self._is_ordered)
+        return Taking(self._open_steps(), call, timeout, parse, sys._getframe(1))
 
     def call(
         self,

@@ -13,6 +13,7 @@ from .._durations import DAY, DELAY_MAX
 from .._errors import JobError
 from .._job_handle import JobHandle, JobStatus, Wait, read_job_status
 from .._json import Document
+from .._next_names import NEXT_SUFFIX
 
 POLL_INTERVAL_SECONDS = 0.01
 #: A job that sleeps for a wait is due within this time of the wait's end.
@@ -27,10 +28,10 @@ OWN_SNOOZE_SECONDS_MAX = DELAY_MAX - DAY
 def fast_forward(job: JobHandle, *, time_out: Collection[str] = ()) -> Iterator[None]:
     """Ends the delays, sleeps and backoffs of a job and its descendants, in the order in which they would pass, while the block runs.
 
-    The block is left once the job is done, or waits only for a signal that `time_out` does not name.
+    The block is left once the job is done, or waits only for a signal or a message that `time_out` does not name.
 
     Args:
-        time_out: The names of the waits for signals that time out.
+        time_out: The names of the calls of `wait_for` and `next` that time out.
 
     Raises:
         JobError: The job has become a dead letter.
@@ -80,7 +81,7 @@ class _Forwarder:
         self._skipped_by_deadline: dict[tuple[str, Wait], float] = {}
 
     def advance(self) -> bool:
-        """Ends the deadline that would pass first. Returns False if the job has ended, or needs a signal."""
+        """Ends the deadline that would pass first. Returns False if the job has ended, or needs a signal or a message."""
         found = _find(self._job)
         if found.status.state in ("done", "dead"):
             return False
@@ -98,7 +99,7 @@ class _Forwarder:
             member.job._retry_as_found(member.document)
         else:
             member.job.time_out(wait.name)
-            self._unreached.discard(wait.name)
+            self._unreached -= {wait.name, _given_name_of(wait)}
         return True
 
     def _deadlines_of(self, status: JobStatus) -> list[Wait]:
@@ -111,7 +112,7 @@ class _Forwarder:
     def _is_skippable(self, wait: Wait) -> bool:
         if wait.type == "retry":
             return wait.until > time.time() - HELD_BACKOFF_AGE_SECONDS
-        return wait.type == "sleep" or wait.name in self._time_out
+        return wait.type == "sleep" or wait.name in self._time_out or _given_name_of(wait) in self._time_out
 
     def _time_of(self, member: _Found, wait: Wait) -> float:
         return wait.until + self._skipped_by_deadline.setdefault((member.document["ref"], wait), self._skipped_seconds)
@@ -121,9 +122,16 @@ class _Forwarder:
             return
         # Nothing else can end a worker that waits for an empty queue.
         self._job.cancel()
-        awaited = next((wait.name for member in family for wait in member.status.waits), None)
-        problem = f"job {self._job.ref} waits for the signal {awaited!r}, and has not reached {sorted(self._unreached)}"
-        raise ValueError(f"{problem}; send that signal first, or correct time_out")
+        awaited = next((wait for member in family for wait in member.status.waits), None)
+        kind = "message" if awaited is not None and awaited.is_for_next else "signal"
+        name = None if awaited is None else _given_name_of(awaited)
+        problem = f"job {self._job.ref} waits for the {kind} {name!r}, and has not reached {sorted(self._unreached)}"
+        raise ValueError(f"{problem}; send that {kind} first, or correct time_out")
+
+
+def _given_name_of(wait: Wait) -> str:
+    """Returns the name that the handler has passed."""
+    return wait.name.removesuffix(NEXT_SUFFIX) if wait.is_for_next else wait.name
 
 
 def _find(job: JobHandle) -> _Found:

@@ -8,7 +8,7 @@
  * - A taken message is a stored record. If this delivery ends before the handler has it, the next one gets it.
  */
 import type { JobOffer } from "../../../../wire/jobs.ts";
-import { type BodyParser, bodyParserOf } from "../../core/body-parser.ts";
+import { bodyParserOf } from "../../core/body-parser.ts";
 import { errorText } from "../../core/error-text.ts";
 import { SnoozeError } from "../../core/message.ts";
 import type { Operation } from "../core/operation.ts";
@@ -30,15 +30,12 @@ const UPGRADE_PAUSE_MS = 5000;
 
 /** Runs the calls of `next` in one delivery. */
 export class NextMessages {
-  readonly #parse: BodyParser;
   #hasTaken = false;
 
   constructor(
     private readonly deps: Pick<StepSchedulerDeps, "worker">,
     private readonly host: WaitHost,
-  ) {
-    this.#parse = bodyParserOf(host.delivery.job) ?? ((body) => body);
-  }
+  ) {}
 
   async run(next: Operation, timeoutMs: number): Promise<StepResult> {
     const { records, store } = this.host;
@@ -50,6 +47,11 @@ export class NextMessages {
     const end = records.find("end", next.name) ?? (await this.#awaitEnd(next, start.atMs + (start.ms ?? 0)));
     // A body that an earlier delivery has taken may fail a newer schema. That fails the attempt, as the job's own body would.
     return { ...resultOf(start, end), value: end.type === "signal" ? this.#parse(end.value) : undefined };
+  }
+
+  #parse(body: unknown): unknown {
+    const parse = bodyParserOf(this.host.delivery.job);
+    return parse === undefined ? body : parse(body);
   }
 
   async #storeStart(next: Operation, ms: number): Promise<KnownStep> {

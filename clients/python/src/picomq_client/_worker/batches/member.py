@@ -25,6 +25,9 @@ class _JobWithoutSteps(Job):
     def _is_replaying(self) -> bool:
         return False
 
+    def _start_taking(self, *_: object) -> NoReturn:
+        raise RuntimeError("a job in a batch cannot take messages with next; use work instead of work_batch")
+
     def _reporting(self) -> contextlib.AbstractContextManager[None]:
         return contextlib.nullcontext()
 

@@ -41,7 +41,7 @@ class StepContext:
 def step(context: StepContext, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
     delivery = context.delivery
     call = _admit_step(context, name, None, function, args, kwargs)
-    reply = _next_reply(delivery, call)
+    reply = next_reply(delivery, call)
     if call.ancestors and _is_value(reply):
         with _halting_if_refused(delivery, call):
             context.guard.check_inner_replay(name)
@@ -50,8 +50,8 @@ def step(context: StepContext, name: str, function: Callable[..., object], args:
             with _guard_of(call, context.guard).around_step(name):
                 value = function(*args, **kwargs)
             _store_unless_awaitable(delivery, call, value)
-        reply = _next_reply(delivery, call)
-    return _unwrap(reply)
+        reply = next_reply(delivery, call)
+    return unwrap(reply)
 
 
 async def step_async(
@@ -60,7 +60,7 @@ async def step_async(
     delivery = context.delivery
     call = _admit_step(context, name, asyncio.get_running_loop(), function, args, kwargs)
     with _watching_cancels(delivery, call), retries.watching_awaits(call, lambda: delivery.note_awaited(call)):
-        reply = await _next_reply_async(delivery, call)
+        reply = await next_reply_async(delivery, call)
         if call.ancestors and _is_value(reply):
             with _halting_if_refused(delivery, call):
                 await context.guard.check_inner_replay_async(name)
@@ -72,14 +72,14 @@ async def step_async(
                         while inspect.isawaitable(value):
                             value = await value
                         delivery.store_value(call, value)
-            reply = await _next_reply_async(delivery, call)
-    return _unwrap(reply)
+            reply = await next_reply_async(delivery, call)
+    return unwrap(reply)
 
 
 def wait(delivery: Delivery, call_type: CallType, name: str, duration: Seconds | None, default: object, parse: object = None) -> Any:
     call = Call(call_type, name, None, default)
     _admit_wait(delivery, call, duration, parse)
-    return _unwrap(_next_reply(delivery, call))
+    return unwrap(next_reply(delivery, call))
 
 
 async def wait_async(
@@ -87,21 +87,21 @@ async def wait_async(
 ) -> Any:
     call = Call(call_type, name, asyncio.get_running_loop(), default)
     _admit_wait(delivery, call, duration, parse)
-    return _unwrap(await _next_reply_async(delivery, call))
+    return unwrap(await next_reply_async(delivery, call))
 
 
 def call_children(delivery: Delivery, guard: StepGuard, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
     guard.note_call(name)
     call = ChildCall(name, None)
     _admit_children(delivery, call, encode)
-    return list(_unwrap(_next_reply(delivery, call)))
+    return list(unwrap(next_reply(delivery, call)))
 
 
 async def call_children_async(delivery: Delivery, guard: StepGuard, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
     await guard.note_call_async(name)
     call = ChildCall(name, asyncio.get_running_loop())
     _admit_children(delivery, call, encode)
-    return list(_unwrap(await _next_reply_async(delivery, call)))
+    return list(unwrap(await next_reply_async(delivery, call)))
 
 
 def only_result(ends: list[Any]) -> Any:
@@ -230,7 +230,7 @@ def _running_function(context: StepContext, call: Call, attempt: StepAttempt) ->
         set_variable(current_attempt, outer_attempt)
 
 
-def _next_reply(delivery: Delivery, call: Call) -> Reply:
+def next_reply(delivery: Delivery, call: Call) -> Reply:
     try:
         reply = call.next_reply()
     except BaseException:
@@ -242,7 +242,7 @@ def _next_reply(delivery: Delivery, call: Call) -> Reply:
     return reply
 
 
-async def _next_reply_async(delivery: Delivery, call: Call) -> Reply:
+async def next_reply_async(delivery: Delivery, call: Call) -> Reply:
     try:
         reply = await call.next_reply_async()
     except asyncio.CancelledError:
@@ -258,7 +258,7 @@ def _is_value(reply: Reply) -> bool:
     return isinstance(reply, Result) and reply.error is None
 
 
-def _unwrap(reply: Reply) -> Any:
+def unwrap(reply: Reply) -> Any:
     if isinstance(reply, BaseException):
         raise Halted(reply) if isinstance(reply, Exception) else reply
     assert isinstance(reply, Result)

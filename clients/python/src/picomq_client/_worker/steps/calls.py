@@ -19,7 +19,7 @@ from .handler_task import is_handler_task
 #: A step goes through `reading`, `ready`, `running`, `storing` and `held`. A wait is `parked` between storing its start and its end, and
 #: a step between two attempts.
 #: A call whose result an earlier delivery has stored goes straight to `held`, where it waits for its turn.
-#: A wait for children is `calling` while it sends them, or looks for redriven ones.
+#: A wait for children is `calling` while it sends them, or looks for redriven ones. So is a `next` while its caller checks a body.
 Phase = Literal["reading", "ready", "running", "calling", "storing", "parked", "held"]
 CallType = Literal["step", "wait", "sleep", "call"]
 
@@ -43,8 +43,18 @@ class Overtaking:
     branches: frozenset[object]
 
 
-#: An attempt tells the caller of a step to call its function. An exception ends the call without an outcome.
-Reply = StepAttempt | Result | BaseException
+@dataclass(frozen=True)
+class Offer:
+    """The next job of the key, which an open `next` may take."""
+
+    ref: str
+    #: Its body.
+    value: object
+
+
+#: An attempt tells the caller of a step to call its function, and an offer tells that of a `next` to check a body.
+#: An exception ends the call without an outcome.
+Reply = StepAttempt | Offer | Result | BaseException
 
 
 def current_caller() -> object:
@@ -195,6 +205,9 @@ class OpenCalls:
 
     def every(self) -> list[Call]:
         return self.that_are(*self._by_phase)
+
+    def first(self) -> Call | None:
+        return next((call for calls in self._by_phase.values() for call in calls), None)
 
     def move(self, call: Call, phase: Phase | None) -> None:
         if call.phase is not None:

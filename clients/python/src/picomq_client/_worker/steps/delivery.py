@@ -31,9 +31,11 @@ from ..._json import encode_json
 from ..outcomes import is_final, only_error_of
 from . import checks, phases, retries, task_cancels
 from .attempts import StepAttempt
-from .calls import Call, ChildCall, current_caller
+from .calls import Call, ChildCall, Offer, current_caller
 from .failure_reports import FailureReports
 from .failures import find_unawaited
+from .messages import offers
+from .messages.next_call import NextCall, check_alone
 from .scheduler import Scheduler
 from .state import DeliveryDeps, DeliveryState
 
@@ -202,6 +204,18 @@ class Delivery:
             self._give_up(call)
             state.turns.note_awake(call)
 
+    def answer_offer(self, call: NextCall, offer: Offer, rejection: Exception | None) -> None:
+        with self._event():
+            self._state.deps.leases.check(self._state.lease)
+            offers.answer(self._state, call, offer, rejection)
+
+    def abandon_next(self, call: NextCall) -> None:
+        """Call it after `cancel`. The handler must not go on, because the message may have been taken already."""
+        state = self._state
+        with self._event():
+            if state.halt is None:
+                state.refuse(call, call.not_alone("was cancelled") if state.lease.loss is None else state.lease_lost())
+
     def note_awaited(self, step: Call) -> None:
         """Call it if the handler waits again for a step that was overtaken."""
         with self._event():
@@ -306,6 +320,7 @@ class Delivery:
         with state.changed:
             was_halted = state.handler_state == "halted"
             state.handler_state = "draining"
+            offers.halt_if_open(state)
             state.warnings.note_handler_end()
             state.listener.note_sleep()
             self._scheduler.advance()
@@ -432,7 +447,11 @@ class Delivery:
         # A cancelled step can be tried again only once it has ended.
         if call.name in state.cancelled_names and call.name in self._used_names:
             raise state.explain_cancel()
-        checks.check_name(call.name, self._used_names, is_wait=call.type == "wait")
+        if isinstance(call, NextCall):
+            call.check_name(self._used_names)
+        else:
+            checks.check_name(call.name, self._used_names, is_wait=call.type == "wait")
+        check_alone(call, state.calls.first())
         self._forget_cancels([call.name])
         if state.cancelled_names:
             raise state.explain_cancel()
@@ -487,7 +506,7 @@ class Delivery:
         state = self._state
         if error is not None:
             for call in [*written, *state.calls.that_are("reading")]:
-                state.refuse(call, checks.permanent_if_rejected(call.name, error))
+                state.refuse(call, offers.pause_for_upgrade(state, call, error) or checks.permanent_if_rejected(call.name, error))
         else:
             state.replay.note_response()
             signalled = [call for call in state.calls.that_are("parked") if state.has_news_for(call)]

@@ -1,4 +1,4 @@
-"""Lets a job hear of its signals and its children's ends while it pauses before a sleep, so that its handler goes on in the same delivery.
+"""Lets a job hear of its signals, messages and children's ends during its pause before a sleep, and go on in the same delivery.
 
 That is only a shortcut: after any failure the job goes to sleep, and is woken as usual. `docs/reference/calls.md` has the protocol.
 
@@ -86,7 +86,7 @@ class Listener:
                 return
             if response.get("status") == "stale" or response.get("more"):
                 self._log.read_news()
-            elif response.get("steps"):
+            elif response.get("steps") or "offer" in response:
                 self._log.add_news(known_count, response)
 
     def _request(self, known_count: int, wait_ms: int) -> Document:

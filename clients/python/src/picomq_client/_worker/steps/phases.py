@@ -15,6 +15,8 @@ from . import checks, stored_errors
 from .attempts import StepAttempt
 from .calls import Call, ChildCall, Overtaking, Result
 from .changed_kinds import mistake_if_was_call
+from .messages import offers
+from .messages.next_call import NextCall
 from .state import DeliveryState
 
 #: A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step.
@@ -39,8 +41,7 @@ def look_up(state: DeliveryState, call: Call, is_confirmed: bool = False) -> Non
     elif call.type == "step" and (mistake := mistake_if_was_call(call.name, state.records)) is not None:
         state.refuse(call, mistake)
     elif start is not None:
-        call.parked_until = (start["atMs"] + start["ms"]) / 1000
-        state.calls.move(call, "parked")
+        _await_end(state, call, (start["atMs"] + start["ms"]) / 1000)
     elif call.type == "step" and _needs_backoff(state, call):
         _park_step(state, call)
     elif end is not None and _stands_for_start(state, end):
@@ -49,6 +50,21 @@ def look_up(state: DeliveryState, call: Call, is_confirmed: bool = False) -> Non
         _read_for(state, call)
     else:
         state.calls.move(call, "ready")
+
+
+def _await_end(state: DeliveryState, wait: Call, deadline: float) -> None:
+    if isinstance(wait, NextCall):
+        offers.show_or_park(state, wait, deadline)
+    else:
+        wait.parked_until = deadline
+        state.calls.move(wait, "parked")
+
+
+def time_out(state: DeliveryState, wait: Call) -> None:
+    if isinstance(wait, NextCall):
+        offers.ask_for_timeout(state, wait)
+    else:
+        store(state, wait, "elapsed")
 
 
 def _needs_backoff(state: DeliveryState, step: Call) -> bool:
@@ -88,6 +104,10 @@ def begin(state: DeliveryState, call: Call) -> None:
         state.refuse(call, mistake)
     elif isinstance(call, ChildCall):
         _begin_children(state, call)
+    elif isinstance(call, NextCall) and (mistake := call.mistake_in_queue(state.lease.queue)) is not None:
+        state.refuse(call, mistake)
+    elif isinstance(call, NextCall) and has_room:
+        store(state, call, "wait", ms=encode_json(call.milliseconds), forNext=b"true")
     elif has_room and call.type == "step":
         _begin_attempt(state, call)
     elif has_room:
@@ -174,6 +194,8 @@ def give(state: DeliveryState, call: Call) -> None:
         state.failures.note_given(call.result.error, call, is_after_return=call in state.left_to_worker)
         for ancestor in call.ancestors:
             ancestor.seen_at_inner_failure = state.order.seen
+    if isinstance(call, NextCall):
+        offers.note_end(state, call)
     if not call.ancestors:
         _note_winner(state, call)
     call.reply(call.result)

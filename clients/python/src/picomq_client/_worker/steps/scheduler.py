@@ -119,7 +119,7 @@ class Scheduler:
                     return state.log.poll()
                 self._short_wait_count += 1
             state.note_end_of_waiting()
-            phases.store(state, call, "elapsed")
+            phases.time_out(state, call)
         return math.inf
 
     def _watch_parked_steps(self) -> float:

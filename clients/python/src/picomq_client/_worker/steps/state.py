@@ -21,6 +21,7 @@ from .child_calls import ChildCalls
 from .failures import Failures
 from .listener import Listener
 from .log import StepLog
+from .messages.next_call import NextCall
 from .order import Order
 from .quiet import Quiet
 from .replay import Replay
@@ -90,6 +91,7 @@ class DeliveryState:
         #: The calls of children that have no result, and are not cancelled. One that a halt has ended stays, so that nothing overtakes it.
         self.undecided_calls: set[Call] = set()
         self.has_refused_call = False
+        self.has_taken_message = False
         self.waited_until = -math.inf
         #: The length of the pauses that have ended.
         self.paused_seconds = 0.0
@@ -109,9 +111,11 @@ class DeliveryState:
         return int(max(step.seen, step.seen_at_inner_failure, min(self.order.seen, self.used_count_max)))
 
     def has_news_for(self, call: Call) -> bool:
-        """Whether the records have ended this parked call's wait or backoff."""
+        """Whether the records have ended this parked call's wait or backoff, or it has an offer."""
         if call.type == "step":
             return self.records.outcome_of(call.name) is not None or self.records.backoff_end_of(call.name) != call.parked_until
+        if isinstance(call, NextCall) and self.log.offer is not None:
+            return True
         return self.records.children.has_ended(call.name) if call.type == "call" else self.records.find("end", call.name) is not None
 
     def has_room(self, own_name: str | None = None) -> bool:

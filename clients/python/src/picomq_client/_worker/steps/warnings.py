@@ -64,6 +64,14 @@ class Warnings:
         remedy = "unless the code has changed, put the slow work before that call into a step, or raise the worker's sleep_after"
         self._warn(f"reached {name!r} only after it had got later results, so a race may have another winner now; {remedy}")
 
+    def declined_message(self, call: Call, ref: str, error: Exception) -> None:
+        problem = f"{call} in job {self._lease.ref} does not take job {ref}: {type(error).__name__}: {error}"
+        consequence = "it runs by itself once this job has ended, and the later messages of its key wait until then"
+        self._lease.warn(f"{problem}; {consequence}, unless you cancel it", cause=error)
+
+    def old_node(self, call: Call) -> None:
+        self._warn(f"cannot start {call}, because the queue's node is too old for it; upgrade all nodes, and the job goes on")
+
     def unawaited_call(self, name: str) -> None:
         remedy = "await each call, or use send in a step"
         self._warn(f"has returned before its call {name!r}, so the children are cancelled or not sent; {remedy}")
