@@ -127,3 +127,16 @@ test("it returns at a wait without a timeout", async () => {
   await job.cancel();
   await working;
 });
+
+test("it returns once a conversation has read its messages and waits for another, and times that out by its name", async () => {
+  const queue = await newQueue(SCHEMAS, { ordered: true });
+  const job = queue.job(await queue.send("hello", { key: "customer" }));
+  const chat = async (first) => [await first.next("question", DAY_MS), (await first.next("answer", DAY_MS)) ?? "timed out"];
+  const working = queue.work(chat, AT_ONCE);
+  expect((await fastForward(job)).wait?.name).toBe("question (next)");
+  await expect(fastForward(job, { timeOut: ["answer"] })).rejects.toThrow('waits for the message "question", and has not reached');
+  await queue.send("why?", { key: "customer" });
+  expect((await fastForward(job, { timeOut: ["answer"] })).outcome).toBe("succeeded");
+  expect(await job.result()).toEqual(["why?", "timed out"]);
+  await working;
+});

@@ -9,6 +9,7 @@ const MEMBERS: Readonly<Record<RequestKind, string>> = {
   extend: "extend",
   snooze: "snooze",
   step: "step",
+  take: "took",
   report: "progress",
   result: "result",
 };

@@ -6,6 +6,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { JobError, PicoClient, type PicoJob, type PicoQueue } from "../../../src/client/index.ts";
+import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
 import { ServeProcess } from "../../client/serve-process.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
@@ -33,6 +34,7 @@ import { SCENARIOS } from "./scenarios.ts";
 import { WorkerProcess } from "./worker-process.ts";
 
 const CONCURRENT_SCENARIOS = 24;
+const CONCURRENT_SIGNALS = 8;
 /** A worker extends a lease after a quarter of it, and the rest must outlast a stall of the machine. */
 const EXTENDED_LEASE_MS = 30_000;
 const LEASE_MS = 600_000;
@@ -45,7 +47,7 @@ const TIMEOUT_MS = 1000 * Number(flags.timeout);
 
 /** Returns the problems. */
 async function runScenario(url: string, worker: WorkerProcess, scenario: Scenario): Promise<string[]> {
-  const { handler, failure, exception, settings, options = {}, priority = 0 } = scenario;
+  const { handler, failure, exception, settings, options = {}, priority = 0, messages = [], signalCount = 0 } = scenario;
   const { expected } = exception?.language === worker.language ? exception : scenario;
   const name = crypto.randomUUID();
   const client = new PicoClient({ url });
@@ -55,7 +57,10 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
   await urgent?.create({ leaseMs: LEASE_MS });
   // A job with output stores its start before its handler runs again. On a slow machine, its delivered steps are too old by then.
   const output = expected.hasSavedRead === undefined;
-  const job = queue.job(await queue.send(null, { output, key: "customer", priority }));
+  const job = queue.job(await queue.send(null, { output, ...(!scenario.hasNoKey && { key: "customer" }), priority }));
+  for (const text of messages) await queue.send([{ do: "note", text }], { key: "customer" });
+  const signalNames = Array.from({ length: signalCount }, (_, index) => `filler ${index}`);
+  await mapConcurrently(signalNames, CONCURRENT_SIGNALS, (signalName) => job.signal(signalName));
   const injector = new Injector(failure, expected.worker !== "throws");
   const proxy = await FaultProxy.start(url, (request) => injector.faultFor(request));
   const leaving = new AbortController();

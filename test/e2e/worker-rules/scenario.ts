@@ -4,8 +4,8 @@ import type { Fault } from "../../client/case-stage.ts";
 
 export type Language = "typescript" | "python";
 
-/** `receive` is a poll, `settle` carries an acknowledgement, and `step` stores a step's value. */
-export type RequestKind = "receive" | "settle" | "extend" | "snooze" | "step" | "report" | "result";
+/** `receive` is a poll, `settle` carries an acknowledgement, `step` stores a step's value, and `take` takes a message. */
+export type RequestKind = "receive" | "settle" | "extend" | "snooze" | "step" | "take" | "report" | "result";
 
 export type Value =
   /** A string whose JSON has this size. */
@@ -25,6 +25,10 @@ export type Action =
   | { readonly do: "await the result" }
   | { readonly do: "concurrent steps"; readonly count: number }
   | { readonly do: "sleep"; readonly name: string; readonly ms: number }
+  /** Notes the text of the message, or the timeout. `rejects` is the text of a message that fails the queue's schema. */
+  | { readonly do: "next"; readonly name: string; readonly ms: number | string; readonly rejects?: string }
+  /** Races a `next` with a step, a sleep or a plain timer, or leaves it open and goes on. */
+  | { readonly do: "misuse next"; readonly beside: "step" | "sleep" | "timer" | "nothing" }
   | { readonly do: "report"; readonly value?: Value }
   | { readonly do: "throw" }
   | { readonly do: "snooze once" }
@@ -185,6 +189,11 @@ export interface Scenario extends Rule {
   readonly options?: WorkerOptions;
   /** The priority of the job. */
   readonly priority?: number;
+  /** The texts of jobs with the same key, which are sent after the job. One that runs by itself notes its text. */
+  readonly messages?: readonly string[];
+  readonly hasNoKey?: boolean;
+  /** The job gets this many signals before the worker starts, to use up its records. */
+  readonly signalCount?: number;
   readonly settings?: Parameters<PicoQueue["create"]>[0];
   readonly failure?: Failure & { readonly request: RequestKind };
 }

@@ -4,10 +4,12 @@
  *
  * Each scenario has a queue with one job, which has output and two attempts.
  */
+import { STEP_RECORDS_MAX } from "../../../src/wire/jobs.ts";
 import { CALL_SCENARIOS } from "./call-scenarios.ts";
 import { DELIVERED_STEP_SCENARIOS } from "./delivered-step-scenarios.ts";
 import { serverError } from "./injector.ts";
 import { KEY_SCENARIOS } from "./key-scenarios.ts";
+import { MESSAGE_SCENARIOS } from "./message-scenarios.ts";
 import { OPTION_SCENARIOS } from "./option-scenarios.ts";
 import { PRIORITY_SCENARIOS } from "./priority-scenarios.ts";
 import type { Action, Failure, RequestKind, Rule, Scenario } from "./scenario.ts";
@@ -183,6 +185,7 @@ const LIMITS: readonly Scenario[] = [
   { name: "a list of nothings as a value", handler: [{ ...CHARGE, value: { kind: "nothings" } }], expected: STORED },
   {
     name: "of 1,200 concurrent steps, only the 1,000 that can be stored run",
+    signalCount: STEP_RECORDS_MAX - 1000,
     handler: [{ do: "concurrent steps", count: 1200 }],
     expected: { ...DEAD_AT_ONCE, effects: 1000, error: "which is the limit" },
   },
@@ -250,5 +253,6 @@ export const SCENARIOS: readonly Scenario[] = [
   ...CALL_SCENARIOS,
   ...PRIORITY_SCENARIOS,
   ...KEY_SCENARIOS,
+  ...MESSAGE_SCENARIOS,
   ...DELIVERED_STEP_SCENARIOS,
 ];

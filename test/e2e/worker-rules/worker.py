@@ -108,6 +108,12 @@ class ScenarioWorker:
                 asyncio.run(self.gather_steps(job, action["count"]))
             case "sleep":
                 job.sleep(action["name"], action["ms"] / 1000)
+            case "next":
+                timeout = action["ms"] if isinstance(action["ms"], str) else action["ms"] / 1000
+                message = job.next(action["name"], timeout, parse=lambda body: check_message(body, action.get("rejects")))
+                self.notes.append("timeout" if message is None else f"took {message[0]['text']}")
+            case "misuse next":
+                asyncio.run(misuse_next(job, action["beside"]))
             case "report":
                 job.report(build(action.get("value")))
             case "throw":
@@ -198,6 +204,25 @@ class ScenarioWorker:
     async def gather_steps(self, job, count):
         steps = [job.step_async(f"item {index}", self.run_step, job, {}) for index in range(count)]
         await asyncio.gather(*steps, return_exceptions=True)
+
+
+def check_message(message, rejected_text):
+    if message[0]["text"] == rejected_text:
+        raise ValueError("invalid message")
+    return message
+
+
+async def misuse_next(job, beside):
+    rivals = {
+        "step": lambda: job.step_async("rival", lambda: 1),
+        "sleep": lambda: job.sleep_async("rival", 3600),
+        "timer": lambda: asyncio.sleep(0.01),
+    }
+    taking = asyncio.create_task(job.next_async("message", 3600))
+    if beside == "nothing":
+        await asyncio.sleep(0)
+    else:
+        await asyncio.wait([taking, asyncio.create_task(rivals[beside]())], return_when=asyncio.FIRST_COMPLETED)
 
 
 def print_report(report):

@@ -1,8 +1,13 @@
 /** Runs a TypeScript worker for each `Assignment` on its input, and prints a `WorkerReport` when that has ended. */
 import { setTimeout as delay } from "node:timers/promises";
 import { JobWarning, PicoClient, type PicoQueue, type QueueMessage, SnoozeError, type Tracing } from "../../../src/client/index.ts";
+import { setBodyParser } from "../../../src/client/queue/core/body-parser.ts";
 import { BatchScenarioWorker } from "./batches/batch-worker.ts";
 import type { Action, Assignment, StopRequest, Value, WorkerReport } from "./scenario.ts";
+
+const HOUR_MS = 3_600_000;
+
+type Message = readonly [{ readonly text: string }];
 
 class ScenarioWorker {
   readonly #client: PicoClient;
@@ -94,6 +99,17 @@ class ScenarioWorker {
         return Promise.all(Array.from({ length: action.count }, (_, index) => this.#perform(job, { do: "step", name: `item ${index}` })));
       case "sleep":
         return job.sleep(action.name, action.ms);
+      case "next": {
+        setBodyParser(job, (body) => (action.rejects === undefined ? body : checkMessage(body as Message, action.rejects)));
+        const message = await job.next<Message>(action.name, action.ms as number);
+        return this.#notes.push(message === undefined ? "timeout" : `took ${message[0].text}`);
+      }
+      case "misuse next": {
+        const next = job.next("message", HOUR_MS);
+        if (action.beside === "nothing") return;
+        const rivals = { step: () => job.step("rival", () => 1), sleep: () => job.sleep("rival", HOUR_MS), timer: () => delay(10) };
+        return Promise.race([next, rivals[action.beside]()]);
+      }
       case "report":
         return job.report(build(action.value));
       case "throw":
@@ -172,6 +188,11 @@ class ScenarioWorker {
         return;
     }
   }
+}
+
+function checkMessage(message: Message, rejectedText: string): Message {
+  if (message[0].text === rejectedText) throw new Error("invalid message");
+  return message;
 }
 
 function build(value: Value | undefined): unknown {

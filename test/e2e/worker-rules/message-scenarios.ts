@@ -1,0 +1,130 @@
+/** The scenarios in which a handler takes the next jobs of its key with `next`. See `scenarios.ts`. */
+import { serverError } from "./injector.ts";
+import type { Action, Scenario } from "./scenario.ts";
+
+const HOUR_MS = 3_600_000;
+const ORDERED = { ordered: true };
+const NIGHT: Action = { do: "sleep", name: "night", ms: HOUR_MS };
+
+function next(name: string, ms: number | string = 0): Extract<Action, { do: "next" }> {
+  return { do: "next", name, ms };
+}
+
+/** The job must die of this mistake in its first delivery, and its message must run by itself. */
+function mistake(name: string, handler: readonly Action[], error: string): Scenario {
+  return { name, handler, messages: ["a"], expected: { job: "dead", deliveries: 2, notes: "a", error } };
+}
+
+const TAKING: readonly Scenario[] = [
+  {
+    name: "a timeout of 0 takes what is there, in order, and what is left runs by itself",
+    messages: ["a", "b", "c"],
+    handler: [next("first"), next("second")],
+    expected: { job: "succeeded", notes: "took a, took b, c", reported: "" },
+  },
+  {
+    name: "it times out if no message comes",
+    handler: [next("first", 50)],
+    expected: { job: "succeeded", notes: "timeout", reported: "" },
+  },
+  {
+    name: "a replay gets the same messages",
+    messages: ["a"],
+    handler: [next("first", HOUR_MS), next("second"), NIGHT],
+    expected: { job: "succeeded", deliveries: 2, notes: "took a, timeout, took a, timeout" },
+  },
+  {
+    name: "a worker of many queues takes messages",
+    options: { hasUrgentQueue: true },
+    messages: ["a"],
+    handler: [next("first", HOUR_MS)],
+    expected: { job: "succeeded", notes: "took a" },
+  },
+  {
+    name: "a step may have the same name, and a name may have 248 characters",
+    messages: ["a"],
+    handler: [{ do: "step", name: "x".repeat(248) }, next("x".repeat(248))],
+    expected: { job: "succeeded", notes: "took a" },
+  },
+  {
+    name: "an invalid message is declined with a warning, and holds up those behind it",
+    messages: ["a", "b"],
+    handler: [{ ...next("first"), rejects: "a" }],
+    expected: { job: "succeeded", notes: "timeout, a, b", reported: "warning" },
+  },
+  {
+    name: "a taken message that a later delivery rejects fails the attempt, whatever the handler catches",
+    messages: ["a"],
+    handler: [{ do: "swallow", body: [{ do: "change", before: next("first"), after: { ...next("first"), rejects: "a" } }] }, NIGHT],
+    expected: { job: "dead", notes: "took a", error: "invalid message" },
+  },
+  {
+    name: "a stopping worker takes one message, and leaves the others to the next worker",
+    messages: ["a", "b"],
+    handler: [{ do: "stop the worker" }, { do: "pause", ms: 500 }, next("first"), next("second")],
+    expected: { job: "ready", notes: "took a", reported: "" },
+  },
+  {
+    // Nothing else restarts the timeout, because the job never has to wait.
+    name: "each message gives the handler its whole timeout",
+    options: { timeoutMs: 10_000 },
+    messages: ["a", "b", "c"],
+    handler: ["first", "second", "third"].flatMap((name): Action[] => [next(name), { do: "pause", ms: 3500 }]),
+    expected: { job: "succeeded", notes: "took a, took b, took c", reported: "" },
+  },
+  {
+    name: "a job that has lost its lease takes nothing",
+    messages: ["a"],
+    handler: [{ do: "step", name: "greet" }, { do: "cancel the job" }, next("first")],
+    expected: { job: "cancelled", notes: "a" },
+  },
+  {
+    name: "a take is repeated after a 503",
+    messages: ["a", "b"],
+    failure: { request: "take", fault: serverError(503, "unavailable"), times: 2 },
+    handler: [next("first")],
+    expected: { job: "succeeded", notes: "took a, b" },
+  },
+  {
+    name: "a take whose response is lost takes one message",
+    messages: ["a", "b"],
+    failure: { request: "take", fault: { kind: "lose-answer" }, times: 1 },
+    handler: [next("first")],
+    expected: { job: "succeeded", notes: "took a, b" },
+  },
+];
+
+const MISTAKES: readonly Scenario[] = [
+  ...(["step", "sleep", "timer", "nothing"] as const).map((beside) =>
+    mistake(`one that is left open beside ${beside} takes nothing`, [{ do: "misuse next", beside }], "await next at once and alone"),
+  ),
+  mistake("one inside a step takes nothing", [{ do: "step", name: "ask", body: [next("first")] }], "between steps"),
+  mistake("a name that is too long is a mistake", [next("x".repeat(249))], "1 to 248 characters"),
+  mistake("an empty name is a mistake", [next("")], "1 to 248 characters"),
+  mistake("a timeout that is not a number is a mistake", [next("first", "soon")], "soon"),
+  mistake("no catch hides a mistake", [{ do: "swallow", body: [next("")] }], "1 to 248 characters"),
+  {
+    name: "a repeated name is a mistake",
+    messages: ["a", "b"],
+    handler: [next("first"), next("first")],
+    expected: { job: "dead", notes: "took a, b", error: "is used twice; in a loop, add the number of the turn" },
+  },
+  {
+    name: "it needs an ordered queue",
+    settings: {},
+    handler: [next("first")],
+    expected: { job: "dead", deliveries: 1, error: "is not ordered; create the queue with ordered" },
+  },
+  {
+    name: "it needs a key",
+    hasNoKey: true,
+    handler: [next("first")],
+    expected: { job: "dead", deliveries: 1, error: "it has none; send each job with a key" },
+  },
+];
+
+export const MESSAGE_SCENARIOS: readonly Scenario[] = [...TAKING, ...MISTAKES].map((scenario) => ({
+  settings: ORDERED,
+  ...scenario,
+  name: `next: ${scenario.name}`,
+}));
