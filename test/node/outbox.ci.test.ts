@@ -107,9 +107,13 @@ describeOnPostgres("a node with an outbox", (server) => {
     const { ref } = await (await fetch(`${node.pico}/_sys/queues/emails/ref?id=a`)).json();
     expect((await queue.job(ref).describe()).message?.json()).toBe(30);
     await work();
-    await insert("{35, 0, 90}");
+    // The window counts from the first row's creation. The row of age 0 is beyond it, and then holds the id against the last.
+    await insert("{35, 25, 0, 90}");
     await work();
-    expect(delivered).toEqual([30, 90]);
+    // An old row that is brought back repeats no recent one.
+    await insert("{90}");
+    await work();
+    expect(delivered).toEqual([30, 0, 90]);
   });
 
   test("reports a row that every scan finds and no round can load as its problem, until that ends", async () => {

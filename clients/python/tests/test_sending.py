@@ -13,7 +13,7 @@ import numpy
 import pydantic
 import pytest
 
-from picomq_client import Client, JobError, NewJob, PicoError, QueueStatus, _appends
+from picomq_client import Client, JobError, NewJob, PermanentError, PicoError, QueueStatus, _appends
 from support.proxy import DROP, LOSE_RESPONSE, PASS, first, respond
 
 
@@ -143,6 +143,21 @@ def test_ids_and_unique_names_drop_duplicates(queue):
     assert [job.json() for job in drain(queue)] == [1, 3]
     assert queue.job(duplicate).describe().duplicate_of == original
     assert (queue.describe().deduplication_kept, queue.describe().forgotten_ids) == (300, 0)
+
+
+def test_a_death_frees_the_id_and_the_dead_job_cannot_run_beside_the_new_one(queue):
+    def decline(job):
+        raise PermanentError("the card is declined")
+
+    dead = queue.job(queue.send("first card", id="order", output=True))
+    queue.work(decline, until_empty=True)
+    with pytest.raises(JobError, match="declined"):
+        dead.result()
+    newer = queue.send("second card", id="order")
+    with pytest.raises(PicoError, match=f"unfinished job {newer} has its id") as raised:
+        dead.retry()
+    assert raised.value.code == "conflict"
+    assert [job.json() for job in drain(queue)] == ["second card"]
 
 
 def test_a_handler_may_pass_its_headers_on_to_several_jobs(queue):

@@ -46,7 +46,7 @@ export const QUEUE_SEND_COMMAND: CommandDefinition = {
   operands: [QUEUE_OPERAND, { name: "MESSAGE", help: "the body of one job; without it, stdin is read", isOptional: true }],
   flags: [
     defineCallFlag("--delay", "DURATION", "deliver this long after sending, up to 30d", null),
-    defineCallFlag("--id", "ID", "drop MESSAGE if one with this id is unfinished or has just ended", null),
+    defineCallFlag("--id", "ID", "drop MESSAGE if one with this id is unfinished, or is recent and succeeded", null),
     defineCallFlag("--unique", "NAME", "drop MESSAGE if an earlier one with this name still waits for a worker", null),
     defineCallFlag("--attempts-max", "NUMBER", "attempts before a job becomes a dead letter", "the queue's"),
     PRIORITY_FLAG,

@@ -95,23 +95,25 @@ describeInBrowser("the ids of jobs", () => {
     "a job that is dropped as a duplicate is not reported as sent",
     async () => {
       const queue = await createQueue("taken");
-      const dead = await queue.send("order", { id: "dead" });
+      await queue.send("order", { id: "dead" });
       await queue.work(reject, { untilEmpty: true, onError: () => {} });
+      const succeeded = await queue.send("order", { id: "succeeded" });
+      await queue.work(() => {}, { untilEmpty: true });
       const ready = await queue.send("order", { id: "ready" });
       const page = await dashboard.open("#/queues/taken");
       await button(page, "Send job").click();
-      await page.getByText("or become a dead letter").waitFor();
+      await page.getByText("The job is dropped if one with this id is unfinished").waitFor();
       await page.getByLabel("Body").fill("7");
       const send = async (id: string) => {
         await page.getByLabel("Id (optional)").fill(id);
         await button(page, "Send").click();
       };
-      for (const [id, ref] of Object.entries({ dead, ready })) {
+      for (const [id, ref] of Object.entries({ succeeded, ready })) {
         await send(id);
         await page.getByText(`dropped as a duplicate of ${ref}, which has the id "${id}"`).waitFor();
       }
       expect(await page.getByText("The job is sent").count()).toBe(0);
-      await send("free");
+      await send("dead");
       await page.getByText("The job is sent. Show it").waitFor();
     },
     TEST_MS_MAX,

@@ -42,7 +42,7 @@ function untilRaised(group: NodeGroup, node: NodeCore): Promise<void> {
 test("a new cluster has the version from its first row", async () => {
   using group = new NodeGroup();
   const { view } = (await group.start(1)).metadata;
-  expect([view.appliedIndex, view.commandVersion]).toEqual([1, COMMAND_VERSION]);
+  expect([view.appliedIndex, view.commandVersion, view.version18AtMs]).toEqual([1, COMMAND_VERSION, 0]);
   expect(() => requireFeature(view, FEATURE)).not.toThrow();
 });
 
@@ -53,6 +53,21 @@ test.each(["stopped", "crashed"])("a node that replaces the last older one, whic
   else older.abandon();
   const node = await group.start(1);
   expect([versionOf(node), await bodies(node, "/1")]).toEqual([COMMAND_VERSION, ["kept"]]);
+});
+
+test("the view tells when the last older node went, and a restart does not change that", async () => {
+  using group = new NodeGroup();
+  const older = await startOlder(group, 1);
+  expect(older.metadata.view.version18AtMs).toBe(Number.POSITIVE_INFINITY);
+  await group.clock.advance(1000);
+  const stoppedAtMs = older.metadata.databaseNowMs();
+  await stop(group, older);
+  const node = await group.start(1);
+  const { version18AtMs } = node.metadata.view;
+  expect(version18AtMs).toBeWithin(stoppedAtMs, node.metadata.databaseNowMs() + 1);
+  await stop(group, node);
+  await group.clock.advance(1000);
+  expect((await group.start(1)).metadata.view.version18AtMs).toBe(version18AtMs);
 });
 
 test("a start that is refused for a hole in the older run's WAL leaves the way back open", async () => {

@@ -3,6 +3,7 @@ import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import type { LeasedJob, QueueService, Settlement } from "../../../src/services/queues/definitions/queue-service.ts";
 import { textHeader } from "../../../src/services/queues/definitions/record-headers.ts";
 import { JOB_HEADERS } from "../../../src/wire/jobs.ts";
+import { QUEUE_SETTINGS } from "../../../src/wire/queue-settings.ts";
 import type { FairnessChecker } from "../checkers/fairness-checker.ts";
 import type { KeyLimitChecker } from "../checkers/key-limit-checker.ts";
 import type { OutcomeChecker } from "../checkers/outcome-checker.ts";
@@ -37,13 +38,16 @@ export class QueueRequests {
   ) {}
 
   async send(sent: SentMessage, delayMs: number | null, hasId: boolean, unique: string | null = null): Promise<void> {
-    // A cancel frees the id, so a repeat would be a new job.
-    if (sent.requested.has("cancel")) return;
+    // A cancel or a death frees the id, so a repeat would be a new job.
+    if (sent.requested.has("cancel") || sent.mayBeDead) return;
     sent.sendCount += 1;
+    sent.hasId = hasId;
     const body = utf8Encoder.encode(sent.label);
     const key = sent.key === null ? null : utf8Encoder.encode(sent.key);
     const headers = unique === null ? [] : [textHeader(JOB_HEADERS.unique, unique)];
     if (sent.priority !== 0) headers.push(textHeader(JOB_HEADERS.priority, String(sent.priority)));
+    // Only a reject may kill such a job, so that none dies while a repeat is on its way.
+    if (hasId) headers.push(textHeader(JOB_HEADERS.attemptsMax, String(QUEUE_SETTINGS.attemptsMax.type.max)));
     if (unique !== null) sent.uniqueSentMs = this.world.nowMs;
     const response = await this.ask("send", ` ${sent.label}`, (queues) =>
       queues.send(this.names.queue, [{ key, body, headers: [...queues.messageHeaders(delayMs, hasId ? body : null), ...headers] }]),

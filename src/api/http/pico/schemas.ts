@@ -32,7 +32,9 @@ export const picoAppendHeaders = compileFields(
     [PICO_HEADERS.key]: TextField("Key of the record."),
     [PICO_HEADERS.eventTime]: TextField("Event time of the record, in Unix milliseconds or RFC 3339."),
     [PICO_HEADERS.delayMs]: U64Field("Queues deliver the record no sooner than this many milliseconds from now, at most 30 days."),
-    [PICO_HEADERS.messageId]: TextField("Queues drop the record if a job with the same id is unfinished, or has just ended."),
+    [PICO_HEADERS.messageId]: TextField(
+      "Queues drop the record if a job with the same id is unfinished, or was sent recently and has succeeded.",
+    ),
     [PICO_HEADERS.priority]: TextField("An integer from -100 to 100. Fair queues deliver records with a higher one first."),
   }),
 );

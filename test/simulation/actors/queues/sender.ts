@@ -34,8 +34,8 @@ export class Sender extends ClientActor {
     const delayMs = prng.chance(this.options.delayChance) ? Math.round(prng.magnitude(100, 30_000)) : null;
     if (prng.chance(0.15)) return requests.send(this.#plan(null), delayMs, false, prng.pick(UNIQUE_NAMES));
     if (prng.chance(0.2)) return requests.send(this.#plan(null), delayMs, false);
-    // A cancel frees the id, so a repeat after one would be a new job.
-    const mayRepeat = this.#current?.isStored === true && !this.#current.requested.has("cancel");
+    // A cancel or a death frees the id, so a repeat after one would be a new job.
+    const mayRepeat = this.#current?.isStored === true && !this.#current.requested.has("cancel") && !this.#current.mayBeDead;
     if (mayRepeat && prng.chance(REPEAT_CHANCE)) this.stage.world.trace.count("queue gets a duplicate");
     else if (this.#current?.isStored !== false) this.#current = this.#plan(`${this.name} ${prng.below(KEYS_PER_SENDER)}`);
     if (this.#current === null) return;

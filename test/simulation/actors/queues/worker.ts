@@ -31,7 +31,13 @@ export abstract class JobRunner extends ClientActor {
       await this.sleep(options.settings.leaseMs * prng.magnitude(0.5, 2));
     }
     if (prng.chance(0.1)) await extend();
-    return [delivery, prng.chance(options.failChance) ? prng.pick(["retry", "retry", "reject", "release", "snooze"] as const) : "ack"];
+    const action = prng.chance(options.failChance) ? prng.pick(["retry", "retry", "reject", "release", "snooze"] as const) : "ack";
+    if (action !== "reject") return [delivery, action];
+    // A repeat of the send may still arrive, and would be a new job after the death.
+    const { sent } = delivery;
+    if (sent.hasId && (!sent.isStored || sent.sendCount > 1)) return [delivery, "retry"];
+    sent.mayBeDead = true;
+    return [delivery, action];
   }
 }
 

@@ -33,7 +33,7 @@ class ManagingMethods(QueueBase):
             backoff_max: The longest wait before a retry, 5 minutes by default.
             lease: How long the jobs of a worker that has died wait, 30 s by default.
             delay: Delays each job that has no delay of its own.
-            deduplication: How long the `id` of a job stays taken after the job's end, 5 minutes by default.
+            deduplication: How long the `id` of a job stays taken after its send if the job succeeds, 5 minutes by default.
             ordered: Runs the jobs of each key in order, one at a time.
             fair: Delivers the job with the highest `priority` first, and among equals one of the key with the fewest running jobs.
             concurrency_max: The most jobs that all workers run at a time.

@@ -34,8 +34,8 @@ class SendingMethods(QueueBase, Generic[Body]):
         Args:
             value: Bytes are sent as they are, and any other value as JSON.
             key: In an ordered queue, the jobs of one key run in order.
-            id: Drops the job if one with this id is unfinished, or has ended within the queue's `deduplication`. Use it if your own code
-                may send twice.
+            id: Drops the job if one with this id is unfinished, or has succeeded and was sent within the queue's `deduplication`.
+                Use it if your own code may send twice. A death or a cancel frees the id at once.
             unique: Drops the job if an earlier one with this name still waits for its first delivery.
             delay: Holds the job back for up to 30 days. It counts on this machine's clock.
             deliver_at: Holds the job back until this time, which needs a time zone and is at most 30 days away. A time in the past means

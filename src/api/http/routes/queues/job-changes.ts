@@ -56,7 +56,7 @@ const Outcome = t.Object(
   { $id: "JobChangeOutcome" },
 );
 export const TOO_MANY_CHANGES = failure(
-  "Too many jobs have been changed singly",
+  "Too many jobs have been changed singly, or a dead job cannot run again because an unfinished one has its id",
   "conflict",
   "100000 jobs of the backlog or dead letters have been changed singly",
 );

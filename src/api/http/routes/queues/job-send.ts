@@ -35,7 +35,7 @@ const NewJob = t.Object(
     key_b64: Text("The key in base64"),
     headers: Omissible(t.Array(NewHeader, { description: "Record headers, as in a JSON batch" })),
     delayMs: Omissible(t.Integer({ minimum: 0, maximum: QUEUE_DELAY_MS_MAX, description: "Replaces the queue's `delayMs`" })),
-    id: Text("The job is a duplicate if one with this id is unfinished, or has ended less than `deduplicationMs` ago"),
+    id: Text("The job is a duplicate if one with this id is unfinished, or has succeeded and was sent within `deduplicationMs`"),
     unique: Text("The job is a duplicate if one with this name still waits for its first delivery"),
     attemptsMax: Omissible(t.Integer({ minimum: 1, maximum: QUEUE_SETTINGS.attemptsMax.type.max, description: "Replaces the queue's" })),
     priority: Omissible(

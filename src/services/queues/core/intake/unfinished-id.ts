@@ -27,7 +27,7 @@ import { reclaimId } from "../endings/ended-ids.ts";
 import { jobOfRecord, lineageOf, sentIdDigestOf } from "../endings/ending-job.ts";
 import { isCreatedThroughSqs } from "../endings/sqs-queue.ts";
 
-export type IdContext = Pick<QueueContext, "state" | "queue">;
+export type IdContext = Pick<QueueContext, "state" | "queue" | "queueId">;
 
 /**
  * `stored` is the record at the position, which for a redriven job is its dead letter. `sinceMs` is then the time of the redrive.
