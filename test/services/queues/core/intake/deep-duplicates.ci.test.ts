@@ -4,7 +4,7 @@ import { QUEUE_LOOKAHEAD } from "../../../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { JobRequests } from "../../job-requests.ts";
 import { bodiesOf, receiptsOf } from "../../queue-requests.ts";
-import { deadJob, rerun } from "../../recovery/dead-jobs.ts";
+import { deadJob, kill, rerun } from "../../recovery/dead-jobs.ts";
 
 async function addBacklog(queue) {
   for (let count = 0; count < QUEUE_LOOKAHEAD + 2000; count += 1000) await queue.sendAll(Array(1000).fill("backlog"));
@@ -97,9 +97,11 @@ test.each(["cancel", "purge"])("a %s of a dead letter does not let its duplicate
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
   const first = await queue.post({ id: "a", body: "first" });
-  await queue.rejectAll();
+  const running = await queue.receiveOne();
   await addBacklog(queue);
   await queue.post({ id: "a", body: "duplicate" });
+  await cluster.clock.advance(10);
+  await kill(queue, running);
   await (action === "cancel" ? queue.cancel(first) : queue.call("POST", "/purge", { dead: true }));
   await queue.post({ id: "a", body: "corrected" });
   expect(await drain(queue)).toEqual(["corrected"]);
@@ -115,21 +117,21 @@ test("a cancel drops the duplicates by the times of their creation, and none tha
     ];
     return queue.post({ headers, body });
   };
-  const diedAtMs = cluster.clock.nowMs();
-  const first = await post("first", diedAtMs);
-  await queue.rejectAll();
+  const sentAtMs = cluster.clock.nowMs();
+  const first = await post("first", sentAtMs);
+  await queue.ackAll();
   await addBacklog(queue);
   await cluster.clock.advance(21_000);
-  const duplicate = await post("duplicate", diedAtMs + 9000);
-  const second = await post("after the window", diedAtMs + 20_000);
-  const late = await post("out of order", diedAtMs + 1000);
+  const duplicate = await post("duplicate", sentAtMs + 9000);
+  const second = await post("after the window", sentAtMs + 20_000);
+  const late = await post("out of order", sentAtMs + 1000);
   await queue.cancel(first);
   expect(await drain(queue)).toEqual(["after the window"]);
   expect([await queue.job(duplicate), await queue.job(late)]).toMatchObject([{ duplicateOf: first }, { duplicateOf: second }]);
 });
 
 describe.each(["retry", "move", "rerun"])("a %s of a dead job", (action) => {
-  test.each(["is running", "has ended"])("drops no unread job that took the id over, if the dead job %s again", async (stage) => {
+  test("is rejected while an unread job has taken the id over, and runs once that has ended", async () => {
     await using cluster = new PayloadCluster();
     let queue = await JobRequests.create(cluster, { deduplicationMs: 10_000, leaseMs: 3_600_000 });
     if (action === "move") await new JobRequests(cluster, queue.node, "letters").call("PUT", "", { source: "/jobs/dead", trim: true });
@@ -139,13 +141,12 @@ describe.each(["retry", "move", "rerun"])("a %s of a dead job", (action) => {
     const successor = await queue.post({ id: "a", body: "new" });
     await queue.post({ id: "a", body: "repeat of new" });
     await cluster.skip(1000);
-    if (action === "rerun") await rerun(queue, dead.ref);
-    else await queue.call("POST", `/messages/${dead.ref}/retry`);
-    const first = await queue.receive({ max: 1000 });
-    if (stage === "has ended") await queue.settle({ ack: receiptsOf(first) });
+    const bringBack = () => (action === "rerun" ? rerun(queue, dead.ref) : queue.call("POST", `/messages/${dead.ref}/retry`));
+    await expect(bringBack()).rejects.toThrow(`the unfinished job ${successor} has its id`);
     queue = await queue.restart();
-    expect(await queue.refOf("a")).toBe(successor);
-    expect([...bodiesOf(first).filter((body) => body !== "backlog"), ...(await drain(queue))].sort()).toEqual(["new", "old"]);
+    expect([await queue.refOf("a"), await drain(queue)]).toEqual([successor, ["new"]]);
+    await bringBack();
+    expect(await drain(queue)).toEqual(["old"]);
   });
 });
 
