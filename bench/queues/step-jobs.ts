@@ -1,12 +1,13 @@
 /** The jobs of `steps.ts`, and what a system must offer to run them. */
 
 export const STEP_COUNT = 5;
+export const LONG_STEP_COUNT = 500;
 export const CHILD_COUNT = 1000;
 
-/** A job runs its steps, or runs one and then waits for a signal, or calls its children. */
+/** A job runs a few steps or many, or runs one and then waits for a signal, or calls its children. */
 export interface StepJob {
   readonly id: number;
-  readonly kind: "steps" | "wait" | "parent";
+  readonly kind: "steps" | "long" | "wait" | "parent";
 }
 
 export interface Handlers {
@@ -43,6 +44,9 @@ export async function runJob({ id, kind }: StepJob, workflow: Workflow, handlers
   switch (kind) {
     case "steps":
       for (let step = 0; step < STEP_COUNT; step++) await runStep(step);
+      break;
+    case "long":
+      for (let step = 0; step < LONG_STEP_COUNT; step++) await runStep(step);
       break;
     case "wait":
       await runStep(0);

@@ -18,7 +18,7 @@ import { BASELINE_OPTIONS, baselineOf, describeBuilds } from "../lib/checkouts.t
 import { startCpuMeter } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
 import { median, percentile, spread } from "../lib/statistics.ts";
-import { CHILD_COUNT, type Handlers, STEP_COUNT, type StepJob, type StepSystem } from "./step-jobs.ts";
+import { CHILD_COUNT, type Handlers, LONG_STEP_COUNT, STEP_COUNT, type StepJob, type StepSystem } from "./step-jobs.ts";
 import { definePico, RESTATE, STEP_SYSTEMS, type StepSystemDefinition } from "./step-systems.ts";
 import { CONCURRENCY } from "./systems.ts";
 
@@ -100,6 +100,7 @@ const CASES: readonly Case[] = [
     sampleCount: 8,
     measure: repeated((subject) => timeJobs(subject, "steps", CONCURRENCY)),
   },
+  { label: `one workflow of ${LONG_STEP_COUNT} steps`, sampleCount: 4, measure: repeated((subject) => timeJobs(subject, "long", 1)) },
   {
     label: `a parent with ${CHILD_COUNT} children`,
     sampleCount: 3,
