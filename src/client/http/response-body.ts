@@ -1,12 +1,21 @@
 /** Reads response bodies up to a size limit, or discards them. */
 import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { KIB } from "../../lib/units.ts";
 import { malformed } from "../core/errors/stream-error.ts";
+
+/** A body of at most this size is read in one call, which costs less than opening its stream. */
+const SMALL_BODY_BYTES = 4 * KIB;
 
 /**
  * Reads the whole body, and calls `onProgress` after each `progressBytes`. Throws `malformed_answer` beyond `bytesMax`, and whatever the
  * network throws if the body is cut off.
  */
 export async function readBody(response: Response, bytesMax: number, progressBytes: number, onProgress: () => void): Promise<Uint8Array> {
+  if (isSmall(response)) {
+    const body = new Uint8Array(await response.arrayBuffer());
+    if (body.length > bytesMax) throw tooLarge(bytesMax);
+    return body;
+  }
   const reader = response.body?.getReader();
   if (reader === undefined) return EMPTY_BYTES;
   const chunks: Uint8Array[] = [];
@@ -18,10 +27,20 @@ export async function readBody(response: Response, bytesMax: number, progressByt
     size += value.length;
     if (size > bytesMax) {
       ignoreFailure(reader.cancel());
-      throw malformed(`the response exceeds the client's limit of ${bytesMax} bytes`);
+      throw tooLarge(bytesMax);
     }
     chunks.push(value);
   }
+}
+
+/** The length of a compressed body does not tell its size. */
+function isSmall({ headers }: Response): boolean {
+  const length = headers.get("content-length");
+  return length !== null && Number(length) <= SMALL_BODY_BYTES && !headers.has("content-encoding");
+}
+
+function tooLarge(bytesMax: number): Error {
+  return malformed(`the response exceeds the client's limit of ${bytesMax} bytes`);
 }
 
 /** Reads the start of a body as text, for use in an error message. */
