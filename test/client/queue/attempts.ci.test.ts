@@ -32,8 +32,7 @@ describe("a result", () => {
     ["a Set", new Set([1])],
     ["NaN", Number.NaN],
     ["an invalid Date", new Date(Number.NaN)],
-    ["bytes", new Uint8Array(1)],
-    ["an Error", new Error("no")],
+    ["an array of floats", new Float32Array(1)],
     ["a promise", Promise.resolve(1)],
   ])("and a report with %s are refused, as a body is", async (_, tags) => {
     const server = new ScriptedQueue().work((message) => message.report({ tags }).then(() => ({ tags })));

@@ -239,7 +239,7 @@ describe("refused calls", () => {
       [children, new Set(), "in place of its children"],
       [children, [{ value: 1 }, { file: 2 }], "its child 1: it has no value"],
       [children, [{ value: 1 }, { value: 2, delayMs: -1 }], "its child 1: invalid delayMs"],
-      [children, [{ value: 1, output: false }], 'no option "output"'],
+      [children, [{ value: 1, output: false }], "a child always has output"],
       [scene.queue, [{ value: 1, id: "order-7" }], "its parent's id"],
     ]) {
       expect(await scene.deliver((message) => message.callEach("each", queue, jobs).catch(() => {}))).toBe("dead");

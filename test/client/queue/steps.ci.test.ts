@@ -144,7 +144,7 @@ describe("a step", () => {
     ["NaN", (message) => message.step("a", () => ({ total: Number.NaN })), 'in member "total"'],
     ["a Map in a row", (message) => message.step("a", () => ({ rows: [{ tags: new Map() }] })), 'Map in member "tags"'],
     ["a function as its value", (message) => message.step("a", () => fail), "cannot serialize a function"],
-    ["a large value", (message) => message.step("a", () => "x".repeat(1 << 20)), "it has 1048578 bytes, and the limit is 1 MiB"],
+    ["a large value", (message) => message.step("a", () => "x".repeat(1 << 20)), "it has 1048578 bytes as JSON, and the limit is 1 MiB"],
     ["an empty name", (message) => message.step("", () => 1), "pass 1 to 255 characters"],
     ["a promise in place of a function", (message) => message.step("a", Promise.resolve(1)), "in place of a function"],
     ["a duration in words", (message) => message.sleep("a", "1h"), "pass a number of milliseconds"],
@@ -152,7 +152,7 @@ describe("a step", () => {
     ["an unknown option", (message) => message.step("a", fail, { retries: 3 }), 'no option "retries"; use attemptsMax, backoffMs, signal'],
     ["a number in place of options", (message) => message.step("a", fail, 3), "pass an object"],
     ["no attempts", (message) => message.step("a", fail, { attemptsMax: 0 }), "has 0 as attemptsMax"],
-    ["a backoff in words", (message) => message.step("a", fail, { backoffMs: "1s" }), "as backoffMs; pass whole milliseconds"],
+    ["a backoff in words", (message) => message.step("a", fail, { backoffMs: "1s" }), "as backoffMs; pass a number of milliseconds"],
     ["a controller as its signal", (message) => message.step("a", fail, { signal: new AbortController() }), "pass an AbortSignal"],
     [
       "a sleep inside it",

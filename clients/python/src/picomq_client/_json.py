@@ -12,7 +12,6 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from ._errors import JobError
 from ._lazy_text import is_lazy_text, resolve_keys, resolve_text
 from ._model_json_fields import with_json_fields_as_text
 from ._model_losses import first_loss, is_not_finite, is_secret, with_nulls
@@ -20,18 +19,18 @@ from ._value_paths import Path, describe, find
 
 #: A JSON object from the server.
 Document = dict[str, Any]
+#: Returns the JSON form of a part that would otherwise be rejected, or None.
+ConvertOther = Callable[[object], Document | None]
 #: Their arrays and numbers lose nothing as lists. A Series of pandas would lose its labels.
 ARRAY_PACKAGES = ("numpy", "torch")
 
 
-def encode_json(value: object, *, takes_job_errors: bool = False) -> bytes:
+def encode_json(value: object, convert_other: ConvertOther | None = None) -> bytes:
     """Returns the value as JSON in UTF-8. Raises `TypeError` or `ValueError` if JSON cannot represent it.
 
     A Pydantic model that would lose a secret, NaN or an infinity is rejected too.
-
-    With `takes_job_errors`, a `JobError` becomes an object. A step must not do that, because its handler would take that for a result.
     """
-    converter = _Converter(value, takes_job_errors=takes_job_errors)
+    converter = _Converter(value, convert_other)
     try:
         text = converter.encode()
     except RecursionError:
@@ -58,13 +57,13 @@ def json_object(members: Mapping[str, bytes]) -> bytes:
 class _Converter:
     """Converts the parts of one value."""
 
-    def __init__(self, root: object, *, takes_job_errors: bool) -> None:
+    def __init__(self, root: object, convert_other: ConvertOther | None) -> None:
         #: Describes the first field that was lost.
         self.loss: str | None = None
         #: After an error, this is the part that has caused it, or None if the `json` module has raised it.
         self.converting: object = None
         self._root = root
-        self._takes_job_errors = takes_job_errors
+        self._convert_other = convert_other
         #: Each model with its dump, by its id. A second dump would find an `Iterable` field used up.
         self._dumps: dict[int, tuple[object, object]] = {}
 
@@ -112,9 +111,8 @@ class _Converter:
             if id(value) not in self._dumps:
                 self._dumps[id(value)] = (value, self._dump_model(value))
             return self._dumps[id(value)][1]
-        if isinstance(value, JobError) and self._takes_job_errors:
-            members = {"name": "JobError", "message": str(value), "reason": value.reason, "outcome": value.outcome, "child": value.child}
-            return {name: member for name, member in members.items() if member is not None}
+        if self._convert_other is not None and (converted := self._convert_other(value)) is not None:
+            return converted
         if is_secret(value):
             # No serializer applies to a secret outside a model, even in a Pydantic dataclass.
             remedy = "leave it out, or pass its get_secret_value()"

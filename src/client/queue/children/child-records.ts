@@ -16,7 +16,7 @@ import { defaultChildIds, permanentCallError } from "./call-names.ts";
 import { type ChildIdentities, digestOf } from "./child-digests.ts";
 import type { ChildLink } from "./child-link.ts";
 
-const OPTION_NAMES = ["value", ...JOB_OPTION_NAMES.filter((option) => option !== "output")];
+const OPTION_NAMES = ["value", ...JOB_OPTION_NAMES];
 
 export interface EncodedChildren extends ChildIdentities {
   /** The children, with their values encoded as bytes. */
@@ -44,6 +44,8 @@ export function encodeChildren(method: CallMethod, name: string, given: readonly
   const jobs = mapChildren(name, given, (job) => {
     if (typeof job !== "object" || job === null || !("value" in job)) throw invalidInput("it has no value; pass each child as { value }");
     checkOptionNames("a child", job, OPTION_NAMES);
+    // A program may pass the same options to `send`.
+    if ("output" in job && job.output === false) throw invalidInput("a child always has output; leave that option out");
     return { ...job, value: binaryOf(job.value, "the message") ?? encodeJson(job.value) };
   });
   const ids = jobs.map(({ id }) => id);

@@ -8,8 +8,8 @@
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import type { Delivery } from "./delivery.ts";
 import { errorText } from "./error-text.ts";
-import { PermanentError, RetryLaterError, SnoozeError } from "./message.ts";
-import { isStoredFailure } from "./step-error.ts";
+import { isFatal } from "./fatal-errors.ts";
+import { RetryLaterError, SnoozeError } from "./message.ts";
 
 const BLOCKED_MS = 8000;
 /** An error after this long may be the timeout of a pool or a lock. */
@@ -37,7 +37,7 @@ interface Stay {
 
 /** Whether this error can come from a pool or a lock, as opposed to the handler's own decisions. */
 function mayBeTimeout(error: unknown): boolean {
-  return !(error instanceof PermanentError || error instanceof RetryLaterError || error instanceof SnoozeError || isStoredFailure(error));
+  return !(isFatal(error) || error instanceof RetryLaterError || error instanceof SnoozeError);
 }
 
 export class LeftHandlers {

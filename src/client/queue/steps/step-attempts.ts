@@ -9,18 +9,18 @@
  */
 import type { FailedAttempt } from "../../../wire/jobs.ts";
 import { errorText } from "../core/error-text.ts";
+import { isFatal } from "../core/fatal-errors.ts";
 import type { LeftHandlers } from "../core/left-handlers.ts";
-import { PermanentError, QueueMessage, RetryLaterError, SnoozeError, toRetryDelayMs } from "../core/message.ts";
-import { isStoredFailure } from "../core/step-error.ts";
+import { QueueMessage, RetryLaterError, SnoozeError, toRetryDelayMs } from "../core/message.ts";
 import type { StepOptions } from "../core/step-methods.ts";
+import { toStoredError, toStoredText } from "../core/stored-error.ts";
 import { checkWasNoCall } from "./changed-kinds.ts";
 import type { Operation } from "./core/operation.ts";
 import { checkFunction, checkStepOptions, handlerEndedBefore, permanentIfRefused, recordLimitError } from "./core/step-checks.ts";
 import { resultOf, type StepResult } from "./core/step-records.ts";
 import { unawaitedFailureWarning } from "./core/step-warnings.ts";
 import type { FailedSteps } from "./failed-step.ts";
-import type { StepValues } from "./records/step-values.ts";
-import { toStoredError, toStoredText } from "./records/stored-error.ts";
+import { restoreStepValue, type StepValues } from "./records/step-values.ts";
 import type { ScheduledSteps, StepScheduler } from "./scheduling/step-scheduler.ts";
 
 const STEP_ERRORS_MAX = 10;
@@ -82,7 +82,7 @@ export class StepAttempts {
     const isOpen = (): boolean => records.outcomeOf(name) === undefined;
     for (;;) {
       const outcome = records.outcomeOf(name);
-      if (outcome !== undefined) return resultOf(outcome);
+      if (outcome !== undefined) return { ...resultOf(outcome), value: restoreStepValue(outcome.value) };
       checkFunction(name, run);
       step.hasFailedBefore = records.failures.attemptCountOf(name) > 0;
       // In a replay, even a step without a failure may have lost a race. Its earlier delivery may have crashed while it ran.
@@ -165,7 +165,7 @@ export class StepAttempts {
       const used = Math.min(this.#usedBy(step), Math.max(step.seen, passedOn.index));
       return this.#storeFailure(step, "failed", { attempt, error: passedOn.error, origin: passedOn.origin }, used);
     }
-    const isLast = step.attempt.isLast || error instanceof PermanentError || isStoredFailure(error);
+    const isLast = step.attempt.isLast || isFatal(error);
     step.attempt = { number: attempt, isLast };
     step.inContext(() => delivery.reportError(error), { isReport: true });
     this.#stepErrors.push(error);
@@ -173,7 +173,8 @@ export class StepAttempts {
     if (isLast) return this.#storeFailure(step, "failed", { attempt, error: toStoredError(error) }, this.#usedBy(step));
     this.#errorsToRetry.set(step.name, error);
     const delayMs = error instanceof RetryLaterError ? toRetryDelayMs(error.delayMs) : undefined;
-    await this.#storeFailure(step, "retry", { attempt, error: toStoredText(error), backoffMs }, this.#usedBy(step), delayMs);
+    const failure = { attempt, error: toStoredText(error), backoffMs: toRetryDelayMs(backoffMs) };
+    await this.#storeFailure(step, "retry", failure, this.#usedBy(step), delayMs);
   }
 
   async #storeFailure(step: Operation, type: "retry" | "failed", failure: FailedAttempt, used: number, ms?: number): Promise<void> {

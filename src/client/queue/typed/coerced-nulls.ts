@@ -4,7 +4,7 @@
  * no longer tell such a null from a real one.
  */
 import { invalidInput } from "../../core/arguments/input.ts";
-import { withBigInts } from "../core/error-text.ts";
+import { toReturnedMember } from "../core/returned-values.ts";
 import type { Schema } from "./schema.ts";
 import { parse } from "./validation.ts";
 
@@ -16,7 +16,7 @@ export function checkOutput(schema: Schema | undefined, value: unknown, subject:
   let hasUndefinedElement = false;
   const json: string | undefined = JSON.stringify(value, function (this: Record<string, unknown>, name, member) {
     hasUndefinedElement ||= member === undefined && Array.isArray(this);
-    return withBigInts(name, member);
+    return toReturnedMember(this, member, name);
   });
   if (json === undefined) checkUndefined(schema, subject);
   else if (hasUndefinedElement) checkElements(schema, value, JSON.parse(json), subject);

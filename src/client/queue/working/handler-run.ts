@@ -7,10 +7,10 @@
  */
 import type { Delivery } from "../core/delivery.ts";
 import { errorText } from "../core/error-text.ts";
+import { isFatal } from "../core/fatal-errors.ts";
 import type { EndStay } from "../core/left-handlers.ts";
 import { PermanentError, QueueMessage, SnoozeError } from "../core/message.ts";
 import { runAsParent } from "../core/parent-jobs.ts";
-import { isStoredFailure } from "../core/step-error.ts";
 import type { TraceSource } from "../core/tracing.ts";
 import { JobSteps, type JobStepsDeps } from "../steps/job-steps.ts";
 import type { QueueHandler } from "./work-options.ts";
@@ -158,9 +158,4 @@ export class HandlerRun implements TraceSource {
       }
     }
   }
-}
-
-/** Whether no retry of the job can change this error. */
-export function isFatal(error: unknown): boolean {
-  return error instanceof PermanentError || isStoredFailure(error);
 }

@@ -22,6 +22,7 @@ ERROR_CHARACTERS_MAX = 1000
 TRACEBACK_CHARACTERS_MIN = 300
 SUMMARY_CHARACTERS_MIN = 150
 CAUSES_MAX = 3
+GROUP_MEMBERS_MAX = 3
 CAUSE_SEPARATOR = ": "
 #: These keep a request below the server's limit, even if JSON escapes every character of the errors.
 OUTCOMES_MAX = 1000
@@ -93,9 +94,24 @@ def describe_failure(error: BaseException, note: str | None = None) -> str:
 
 def describe_causes(error: BaseException, characters_max: int = ERROR_CHARACTERS_MAX) -> str:
     chain = [error]
-    while len(chain) <= CAUSES_MAX and (cause := chain[-1].__cause__) is not None:
+    while len(chain) <= CAUSES_MAX and (cause := cause_of(chain[-1])) is not None:
         chain.append(cause.cause if isinstance(cause, StepError) else cause)
     return _join_within([summarize(link) for link in chain], characters_max)
+
+
+def cause_of(error: BaseException) -> BaseException | None:
+    """The message of an exception group does not say what has failed. So the text of its first members stands in for a cause."""
+    members = members_of(error)[:GROUP_MEMBERS_MAX]
+    if error.__cause__ is not None or not members:
+        return error.__cause__
+    texts = [describe_causes(member.cause if isinstance(member, StepError) else member) for member in members]
+    return StoredError("; ".join(texts), name="Error")
+
+
+def members_of(error: BaseException) -> list[BaseException]:
+    """Returns the exceptions of a group, such as that of a task group, and none for any other exception."""
+    members = getattr(error, "exceptions", None)
+    return [member for member in members if isinstance(member, BaseException)] if isinstance(members, tuple) else []
 
 
 def frames_of(error: BaseException) -> list[str]:
@@ -139,13 +155,12 @@ def summarize(error: BaseException) -> str:
 
 def is_final(error: BaseException) -> bool:
     """Whether no retry can change this error. The stored failure of a step or a call would be the same in every delivery."""
-    if isinstance(members := getattr(error, "exceptions", None), tuple) and members:
-        return all(isinstance(member, BaseException) and is_final(member) for member in members)
+    if members := members_of(error):
+        return all(map(is_final, members))
     return isinstance(error, PermanentError | StepError) or (isinstance(error, JobError) and error.child is not None)
 
 
 def only_error_of(error: BaseException) -> BaseException:
     """A task group wraps what its tasks raise. If that is a single exception, it chooses the outcome as it would without the group."""
-    inner = getattr(error, "exceptions", None)
-    is_group_of_one = isinstance(inner, tuple) and len(inner) == 1 and isinstance(inner[0], BaseException)
-    return only_error_of(inner[0]) if is_group_of_one and inner is not None else error
+    members = members_of(error)
+    return only_error_of(members[0]) if len(members) == 1 else error

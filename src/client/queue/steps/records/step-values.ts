@@ -1,20 +1,24 @@
 /**
- * Turns what a step's function has returned into JSON. The function has already had its effect, and rejecting its value makes the job a
- * dead letter. So a value is rejected only if it is too large, or if JSON would misrepresent it.
+ * Turns what a step's function has returned into JSON, as for a job's result, and back. The function has already had its effect, and
+ * rejecting its value makes the job a dead letter. So a value is rejected only if it is too large, or if JSON would misrepresent it.
  */
 
 import { utf8LengthOf } from "../../../../lib/encoding/utf8-length.ts";
-import { STEP_VALUE_BYTES_MAX } from "../../../../wire/jobs.ts";
-import { isPlainObject } from "../../../core/arguments/input.ts";
+import { STEP_VALUE_BYTES_MAX, type StoredError } from "../../../../wire/jobs.ts";
+import { isError, isPlainObject } from "../../../core/arguments/input.ts";
 import { formatJson } from "../../../core/arguments/json-input.ts";
 import { isStreamError } from "../../../core/errors/stream-error.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import { errorText } from "../../core/error-text.ts";
-import { toReturnedMember } from "../../core/returned-values.ts";
+import { JobError } from "../../core/job-error.ts";
+import { type Members, restoreReturned, toReturnedMember } from "../../core/returned-values.ts";
+import { fromStoredError, StepError } from "../../core/step-error.ts";
 import { permanentStepError } from "../core/step-checks.ts";
 import { lostGettersWarning } from "../core/step-warnings.ts";
 
 const PROBLEM = "has run, but its value cannot be stored";
+/** Marks an error in a step's value. The handler must get an error again, or it would take a failure in a list for a result. */
+const ERROR_MARK = "picoError";
 
 export class StepValues {
   /** The prototypes that have been searched for getters, so that a worker warns of each class once. */
@@ -27,8 +31,10 @@ export class StepValues {
     let json: string;
     try {
       json = formatJson(value, (holder, member, memberName) => {
-        if (isInstance(member)) lostGetters.push(...this.#gettersIfNewClass(member));
-        return toReturnedMember(holder, member, memberName);
+        const converted = toReturnedMember(holder, member, memberName);
+        if (!isInstance(member)) return converted;
+        if (converted === member) lostGetters.push(...this.#gettersIfNewClass(member));
+        return isError(member) ? { ...(converted as Members), [ERROR_MARK]: true } : converted;
       });
     } catch (error) {
       throw permanentStepError(name, `${PROBLEM}: ${isStreamError(error) ? error.message : errorText(error)}`);
@@ -37,7 +43,7 @@ export class StepValues {
     if (sizeBytes > STEP_VALUE_BYTES_MAX) {
       throw permanentStepError(
         name,
-        `${PROBLEM}: it has ${sizeBytes} bytes, and the limit is 1 MiB; store it elsewhere, and return a reference`,
+        `${PROBLEM}: it has ${sizeBytes} bytes as JSON, and the limit is 1 MiB; store it elsewhere, and return a reference`,
       );
     }
     if (lostGetters.length > 0) delivery.warn(lostGettersWarning(name, [...new Set(lostGetters)]));
@@ -52,6 +58,20 @@ export class StepValues {
     const stored = new Set(Object.keys(instance));
     return gettersOf(instance).filter((getter) => !stored.has(getter));
   }
+}
+
+/** Returns what the handler gets for a stored value. It changes the parsed value in place. */
+export function restoreStepValue(value: unknown): unknown {
+  return restoreReturned(value, restoreError);
+}
+
+function restoreError(members: Members): Error | undefined {
+  if (members[ERROR_MARK] !== true) return undefined;
+  const stored = members as unknown as StoredError &
+    Partial<Pick<StepError, "step" | "attempts"> & Pick<JobError, "reason" | "outcome" | "child">>;
+  const { message, cause = stored, step, attempts = 1, reason, outcome, child } = stored;
+  if (reason !== undefined) return new JobError({ type: reason, error: message, ...(outcome !== undefined && { outcome }) }, child);
+  return step === undefined ? fromStoredError(stored) : new StepError(step, { attempt: attempts, error: cause });
 }
 
 function isInstance(value: unknown): value is object {

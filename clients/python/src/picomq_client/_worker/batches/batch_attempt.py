@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from ..._concurrency.loops import Ending
 from ..._concurrency.threads import start_in_thread
-from ..._errors import PermanentError, PicoError
+from ..._errors import PicoError
 from ..._json import Document
 from ..attempt import FLUSH_SECONDS_MAX, START_WAIT_SECONDS_MAX, Attempt
 from ..callbacks import is_async
@@ -27,7 +27,7 @@ from ..invocation import Invocation
 from ..job import Job
 from ..lease_hold import hold_lease
 from ..leases import Lease
-from ..outcomes import Outcome, only_error_of
+from ..outcomes import Outcome, is_final, only_error_of
 from ..output import EncodedResult
 from .job_batch import JobBatch
 from .member import Member
@@ -216,7 +216,7 @@ class BatchAttempt(Attempt):
             first.lease.warn(f"job {first.lease.ref} succeeds without a result; {NO_RESULT_GIVEN}")
 
     def _error_for_all(self, error: BaseException) -> BaseException:
-        if self._job_count == 1 or not isinstance(only_error_of(error), PermanentError):
+        if self._job_count == 1 or not is_final(error):
             return error
         ordinary = RuntimeError(
             f"a PermanentError for {self._job_count} jobs is an ordinary failure; use batch.fail to say which job is at fault"

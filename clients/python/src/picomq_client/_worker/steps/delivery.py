@@ -28,7 +28,7 @@ from functools import partial
 
 from ..._errors import Halted, PermanentError, PicoError, Snooze, StepError
 from ..._json import encode_json
-from ..outcomes import is_final, only_error_of
+from ..outcomes import is_final, members_of, only_error_of
 from . import checks, phases, retries, task_cancels
 from .attempts import StepAttempt
 from .calls import Call, ChildCall, Offer, current_caller
@@ -375,6 +375,12 @@ class Delivery:
                     return reported_name
             if (halting_name := next((name for name, raised in state.raised.items() if raised is error), None)) is not None:
                 return halting_name
+            # Of several failed steps in a group, the latest counts, because a redrive can undo its failure if it can undo any.
+            contained = [each for each in state.failures.given if is_or_contains(error, each.error)]
+            if contained:
+                return contained[-1].error._origin
+            if (call_name := next(filter(None, map(state.children.call_that_gave, members_of(error))), None)) is not None:
+                return call_name
             if (failure := state.failures.behind(error)) is not None:
                 return failure.error._origin
             # The handler has caught a failure, and raised without starting another step.
@@ -521,5 +527,4 @@ class Delivery:
 
 def is_or_contains(error: BaseException, wanted: BaseException) -> bool:
     """A task group raises the errors of all its failed tasks together."""
-    members = getattr(error, "exceptions", None)
-    return error is wanted or (isinstance(members, tuple) and any(is_or_contains(member, wanted) for member in members))
+    return error is wanted or any(is_or_contains(member, wanted) for member in members_of(error))

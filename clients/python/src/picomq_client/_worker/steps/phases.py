@@ -11,6 +11,7 @@ import time
 from ..._durations import to_milliseconds
 from ..._errors import RetryLater, Snooze
 from ..._json import Document, encode_json
+from ..returned_values import restore_step_value
 from . import checks, stored_errors
 from .attempts import StepAttempt
 from .calls import Call, ChildCall, Overtaking, Result
@@ -181,6 +182,8 @@ def _hold(state: DeliveryState, call: Call, start: Document, end: Document) -> N
     call.place = max(start["index"], end["index"])
     if end["type"] == "failed":
         call.result = Result(None, stored_errors.to_step_error(end))
+    elif end["type"] == "step":
+        call.result = Result(restore_step_value(end.get("value")))
     else:
         call.result = Result(call.default if end["type"] == "elapsed" else end.get("value"))
     state.calls.move(call, "held")

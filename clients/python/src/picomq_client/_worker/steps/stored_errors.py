@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..._errors import StepError, StoredError
 from ..._json import Document
-from ..outcomes import describe_causes, frames_of, message_of
+from ..outcomes import cause_of, describe_causes, frames_of, message_of
 
 CAUSE_DEPTH_MAX = 4
 TEXT_CHARACTERS_MAX = 2000
@@ -18,18 +18,18 @@ def retry_value(attempt: int, error: BaseException, backoff_milliseconds: int | 
 
 def failed_value(attempt: int, error: BaseException) -> Document:
     if isinstance(error, StepError):
-        return {"attempt": attempt, "error": _to_document(error.cause), "origin": error._origin}
-    return {"attempt": attempt, "error": _to_document(error)}
+        return {"attempt": attempt, "error": error_to_document(error.cause), "origin": error._origin}
+    return {"attempt": attempt, "error": error_to_document(error)}
 
 
 def to_step_error(record: Document) -> StepError:
     value = record["value"]
-    error = StepError(value["error"]["message"], step=record["name"], attempts=value["attempt"], cause=_from_document(value["error"]))
+    error = StepError(value["error"]["message"], step=record["name"], attempts=value["attempt"], cause=error_from_document(value["error"]))
     error._origin = value.get("origin", record["name"])
     return error
 
 
-def _to_document(error: BaseException, depth: int = 0) -> Document:
+def error_to_document(error: BaseException, depth: int = 0, *, with_stack: bool = True) -> Document:
     """Other attributes are left out, because an HTTP client's error may hold the request with its credentials."""
     name = error.name if isinstance(error, StoredError) else type(error).__name__
     document: Document = {"name": _cut(name), "message": _cut(message_of(error))}
@@ -38,12 +38,12 @@ def _to_document(error: BaseException, depth: int = 0) -> Document:
         document["code"] = _cut(code)
     elif isinstance(code, int) and not isinstance(code, bool):
         document["code"] = int(code)
-    if frames := frames_of(error):
+    if with_stack and (frames := frames_of(error)):
         # A long message must not push the frames out.
         heading = f"{document['name']}: {document['message']}"[: TEXT_CHARACTERS_MAX // 4]
         document["stack"] = _cut("\n".join([heading, *frames]))
-    if error.__cause__ is not None and depth < CAUSE_DEPTH_MAX:
-        document["cause"] = _to_document(error.__cause__, depth + 1)
+    if (cause := cause_of(error)) is not None and depth < CAUSE_DEPTH_MAX:
+        document["cause"] = error_to_document(cause, depth + 1, with_stack=with_stack)
     return document
 
 
@@ -54,8 +54,8 @@ def _code_of(error: BaseException) -> object:
         return None
 
 
-def _from_document(document: Document) -> StoredError:
-    cause = _from_document(document["cause"]) if "cause" in document else None
+def error_from_document(document: Document) -> StoredError:
+    cause = error_from_document(document["cause"]) if "cause" in document else None
     return StoredError(document["message"], name=document["name"], code=document.get("code"), stack=document.get("stack"), cause=cause)
 
 

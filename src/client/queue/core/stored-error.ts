@@ -1,6 +1,6 @@
-/** Turns what a step's function has thrown into JSON. Nothing here throws, whatever the value. */
-import type { StoredError } from "../../../../wire/jobs.ts";
-import { errorText } from "../../core/error-text.ts";
+/** Turns an error into JSON, to store a step's failure or an error within a returned value. Nothing here throws, whatever the value. */
+import type { StoredError } from "../../../wire/jobs.ts";
+import { errorText, groupedErrorsText } from "./error-text.ts";
 
 const CAUSE_DEPTH_MAX = 4;
 const TEXT_CHARACTERS_MAX = 2000;
@@ -10,13 +10,15 @@ export function toStoredError(error: unknown, depth = 0): StoredError {
   try {
     const { name, message, code, stack, cause } = error as Readonly<Record<string, unknown>>;
     if (typeof message === "string") {
+      // The message of an `AggregateError` does not say what has failed, and may be empty.
+      const reason = cause === undefined ? groupedErrorsText(error) : cause;
       return {
         name: typeof name === "string" ? cut(name) : "Error",
         message: cut(message),
         ...(typeof code === "string" && { code: cut(code) }),
         ...(Number.isFinite(code) && { code: code as number }),
         ...(typeof stack === "string" && { stack: cut(stack) }),
-        ...(cause !== undefined && depth < CAUSE_DEPTH_MAX && { cause: toStoredError(cause, depth + 1) }),
+        ...(reason !== undefined && depth < CAUSE_DEPTH_MAX && { cause: toStoredError(reason, depth + 1) }),
       };
     }
   } catch {
