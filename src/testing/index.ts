@@ -9,6 +9,7 @@ import { realClock } from "./real-clock.ts";
 import { realNetwork } from "./real-fetch.ts";
 
 // biome-ignore lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
+export { failEachStepOnce } from "./fail-each-step.ts";
 export { type FastForwardOptions, fastForward } from "./fast-forward.ts";
 
 const START_TIMEOUT_MS_DEFAULT = 60_000;

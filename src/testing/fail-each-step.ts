@@ -1,0 +1,110 @@
+/**
+ * Makes a test show what an outage does to a handler: the worker leaves it at a step, and later runs it again from the top.
+ *
+ * A step fails by throwing a `SnoozeError` in place of its function. The handler cannot tell that from a failed attempt with a backoff. But
+ * it uses no attempt and takes no time, so a correct handler has the same result.
+ */
+import { describeValue, invalidInput } from "../client/core/arguments/input.ts";
+import { type QueueMessage, SnoozeError } from "../client/index.ts";
+
+/** A job of a plain or a typed queue. */
+type SteppedJob = Pick<QueueMessage, "queue" | "firstRef" | "step">;
+
+/** What has been done to one job, in all its deliveries. */
+interface History {
+  readonly failedSteps: Set<string>;
+  /**
+   * The step that has failed last, until it starts again. No other step fails meanwhile. Otherwise a job would never end if its
+   * steps had other names in each delivery.
+   */
+  stepToRetry: string | null;
+  hasSteps: boolean;
+  hasReturned: boolean;
+}
+
+/**
+ * Wraps a handler for a test, as in `queue.work(failEachStepOnce(handler))`. Each step fails once before its function runs, and the handler
+ * then starts again from the top. It also starts again once after it has returned, as it would after a crash. That shows a `finally` around
+ * steps that never runs, and code outside steps that must not run twice.
+ *
+ * These failures use no attempts, have no backoff, and reach neither a `catch` nor `onError`. Nothing fails while another step's function
+ * or a call is running, because that could change the winner of a race. A job without steps runs as usual.
+ */
+export function failEachStepOnce<Job extends SteppedJob, Result>(
+  handler: (job: Job) => Result | Promise<Result>,
+): (job: Job) => Promise<Result> {
+  if (typeof handler !== "function") throw invalidInput(`failEachStepOnce got ${describeValue(handler)}; pass the handler of work`);
+  const histories = new Map<string, History>();
+  return async (job) => {
+    if (typeof job?.step !== "function") throw invalidInput("failEachStepOnce got no job with steps; use it with work, and not workBatch");
+    const key = `${job.queue} ${job.firstRef}`;
+    const history = histories.get(key) ?? { failedSteps: new Set(), stepToRetry: null, hasSteps: false, hasReturned: false };
+    histories.set(key, history);
+    const failures = new DeliveryFailures(history);
+    failures.attachTo(job as SteppedJob as QueueMessage);
+    const result = await handler(job);
+    failures.failAfterReturn();
+    return result;
+  };
+}
+
+/** Decides where one delivery fails. */
+class DeliveryFailures {
+  /** The number of calls and of functions of steps that are running. They would go on during a replay, and gain a lead. */
+  #runningCount = 0;
+  #hasFailed = false;
+
+  constructor(private readonly history: History) {}
+
+  /** Changes the job in place, because a copy would lack its private fields. */
+  attachTo(job: QueueMessage): void {
+    const { step, call, callEach } = job;
+    Object.assign(job, {
+      step: (...[name, run, options]: Parameters<typeof step>) => {
+        // The worker reports a step that has no function.
+        return step.call(job, name, typeof run === "function" ? () => this.#failOrRun(name, run) : run, options);
+      },
+      call: (...given: Parameters<typeof call>) => this.#countCall(call.apply(job, given)),
+      callEach: (...given: Parameters<typeof callEach>) => this.#countCall(callEach.apply(job, given)),
+    });
+  }
+
+  failAfterReturn(): void {
+    if (!this.history.hasSteps || this.history.hasReturned || this.#runningCount > 0) return;
+    this.history.hasReturned = true;
+    throw new SnoozeError(0);
+  }
+
+  async #failOrRun(name: string, run: () => unknown): Promise<unknown> {
+    this.#failIfDue(name);
+    this.#runningCount += 1;
+    try {
+      return await run();
+    } finally {
+      this.#runningCount -= 1;
+    }
+  }
+
+  #failIfDue(name: string): void {
+    const { history } = this;
+    history.hasSteps = true;
+    // Steps that start together must also start together in the next delivery.
+    if (this.#hasFailed) throw new SnoozeError(0);
+    if (history.stepToRetry === name) history.stepToRetry = null;
+    if (history.failedSteps.has(name) || history.stepToRetry !== null || this.#runningCount > 0) return;
+    history.failedSteps.add(name);
+    history.stepToRetry = name;
+    this.#hasFailed = true;
+    throw new SnoozeError(0);
+  }
+
+  #countCall<Value>(calling: Promise<Value>): Promise<Value> {
+    this.#runningCount += 1;
+    const noteEnd = (): void => {
+      this.#runningCount -= 1;
+    };
+    // The promise's own `then` would tell the worker that the handler awaits the call.
+    Promise.prototype.then.call(calling, noteEnd, noteEnd);
+    return calling;
+  }
+}
