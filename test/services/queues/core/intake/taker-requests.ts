@@ -83,7 +83,7 @@ export class Taker {
   async listen(waitMs: number, members: object = {}) {
     const { ref, receipt } = this.job;
     const [response] = await this.queue.node.core.queues
-      .jobsOf(this.queue.name)
+      .jobs(this.queue.name)
       .exchangeStepBatch([[ref, { receipt, from: this.#from, step: null, waitMs, ...members }]]);
     return response;
   }
