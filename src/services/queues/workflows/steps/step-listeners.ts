@@ -7,7 +7,8 @@
  * and the job's steps have records that the worker lacks. If the flag is set but the worker has all records, the worker has already acted
  * on that wake. The flag is then cleared, because it would otherwise end the job's next sleep at once.
  *
- * A job that waits for the next job of its key listens in the same way, and also has news while that job may be offered to it.
+ * A job that waits for the next job of its key listens in the same way, and also has news while that job may be offered to it. It keeps
+ * its flag meanwhile, so that it does not sleep beside its message if the response with the offer is lost.
  */
 import { Wakeup } from "../../../../lib/async/wakeup.ts";
 import { changed } from "../../../coordination/state-log.ts";
@@ -62,7 +63,7 @@ export class StepListeners {
   /** Whether the listener may need a response: the job has been woken or has a message, or its worker has lost the lease. */
   readonly #mayHaveNews = (job: ListeningJob): boolean => !hasLease(job) || job.entry.traits?.isWoken === true || this.mayOffer(job.entry);
 
-  /** Clears `isWoken` if the worker already has all of the job's records. */
+  /** Clears `isWoken` if the worker already has all of the job's records, and no message waits. */
   async #removeWakeIfSeen(job: ListeningJob): Promise<void> {
     const { state } = this.context;
     const first = firstOriginOfEntry(state, job.entry);
@@ -73,7 +74,7 @@ export class StepListeners {
       if (!hasLease(job)) return;
       const isSeen = (await this.streams.tailOf(name)) === job.from;
       // Check the lease again, as it may have ended during the read.
-      if (isSeen && hasLease(job)) state.entries.changeTraits(job.entry, { isWoken: undefined });
+      if (isSeen && hasLease(job) && !this.mayOffer(job.entry)) state.entries.changeTraits(job.entry, { isWoken: undefined });
     });
   }
 }

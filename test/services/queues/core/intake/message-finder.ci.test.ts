@@ -99,7 +99,7 @@ describe.each(SOURCES)("with %s as the source", (_source, headers) => {
 
 test("the messages of a key keep their order across the split of a segment", async () => {
   await using cluster = new PayloadCluster();
-  const queue = await TakerRequests.create(cluster, {}, { "pico-segments": "1" });
+  const queue = await TakerRequests.create(cluster, {}, { "pico-segments": "1..4" });
   const taker = await queue.start();
   await queue.flood(5000);
   await queue.message(1);
@@ -217,6 +217,19 @@ describe("a job that is not taken", () => {
     await taker.sleep();
     expect(await queue.receive()).toEqual([]);
   });
+});
+
+test("a job whose worker has missed the response with the offer does not fall asleep", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await TakerRequests.create(cluster);
+  const taker = await queue.start();
+  await taker.beginWait();
+  const listening = taker.listen(10_000);
+  await queue.message(1);
+  await cluster.during(listening);
+  await taker.sleep();
+  await taker.resume();
+  expect(await taker.take()).toBe(1);
 });
 
 test("a job that has taken its message can sleep at once", async () => {
