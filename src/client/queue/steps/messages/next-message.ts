@@ -16,8 +16,7 @@ import { permanentIfRefused, recordLimitError, toWaitMs } from "../core/step-che
 import { type KnownStep, resultOf, type StepResult } from "../core/step-records.ts";
 import { declinedMessageWarning, oldNodeWarning } from "../core/step-warnings.ts";
 import { letPromisesSettle } from "../scheduling/result-order.ts";
-import type { StepSchedulerDeps } from "../scheduling/step-scheduler.ts";
-import type { WaitHost } from "../stored-waits.ts";
+import type { ScheduledSteps, StepScheduler, StepSchedulerDeps } from "../scheduling/step-scheduler.ts";
 import { checkHasMailbox, describeNext, unawaitedNextError } from "./next-checks.ts";
 
 /**
@@ -34,7 +33,7 @@ export class NextMessages {
 
   constructor(
     private readonly deps: Pick<StepSchedulerDeps, "worker">,
-    private readonly host: WaitHost,
+    private readonly host: ScheduledSteps & { readonly scheduler: StepScheduler },
   ) {}
 
   async run(next: Operation, timeoutMs: number): Promise<StepResult> {
