@@ -127,6 +127,5 @@ export class StoredEntries implements StateTable {
     this.entries.finishLoad();
     // Adding the entries has listed them as changed, although they are stored already. Discard that list.
     this.entries.takeChanged();
-    this.entries.wakeTakersAfterLoad();
   }
 }

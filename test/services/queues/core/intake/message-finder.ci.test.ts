@@ -174,6 +174,18 @@ describe("a delayed message", () => {
     expect(await (await queue.restart()).receive()).toEqual([]);
   });
 
+  test("that was due before the wait began causes no wake at a load", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await TakerRequests.create(cluster);
+    const taker = await queue.start();
+    await queue.message("not JSON", { delayMs: 2000 });
+    await queue.describe();
+    await queue.pause(3000);
+    await taker.beginWait();
+    await taker.sleep();
+    expect(await (await queue.restart()).receive()).toEqual([]);
+  });
+
   test("does not hold back a timeout that comes first", async () => {
     await using cluster = new PayloadCluster();
     const queue = await TakerRequests.create(cluster);
