@@ -25,6 +25,8 @@ export interface JobCounts {
   readonly lost: number;
   /** Jobs that have succeeded so far. */
   readonly succeeded: number;
+  /** Jobs that others have taken as messages so far. Absent if there are none. */
+  readonly taken?: number;
   /** Attempts that have failed so far. */
   readonly failed: number;
   /** How far back the queue really remembers ids. It is below `deduplicationMs` if they do not all fit. */

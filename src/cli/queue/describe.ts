@@ -22,7 +22,8 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
       "for a worker, leased ones are with a worker, and delayed ones wait for their delay or backoff. The oldest is the time since the " +
       "oldest unfinished job became due.",
     "For a fair queue, the first line ends in out-of-view, the number of ready jobs whose priorities and keys do not count yet.",
-    'Once a job has succeeded or an attempt has failed, a third line has the totals, as in "succeeded=950 failed=12".',
+    'Once a job has succeeded or an attempt has failed, a third line has the totals, as in "succeeded=950 failed=12". ' +
+      'If jobs have taken others as messages, it ends in their number, as in "taken=40".',
     "If keys are paused, a note on stderr names the first few. pico queue keys lists them.",
   ],
   operands: [QUEUE_OPERAND],
@@ -35,12 +36,12 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
   run: (call) =>
     withQueue(call, async ({ queue }) => {
       const status = await queue.describe();
-      const { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, succeeded = 0, failed = 0 } = status;
+      const { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, succeeded = 0, failed = 0, taken = 0 } = status;
       const oldest = formatDuration(oldestAgeMs - (oldestAgeMs % 1000));
       const counts = `name=${queue.name} ready=${ready} leased=${leased} delayed=${delayed} dead=${dead} oldest=${oldest}`;
       const { outOfView } = status;
       const lines = [outOfView === undefined ? counts : `${counts} out-of-view=${outOfView}`, describeQueueSettings(status)];
-      if (succeeded + failed > 0) lines.push(`succeeded=${succeeded} failed=${failed}`);
+      if (succeeded + failed + taken > 0) lines.push(`succeeded=${succeeded} failed=${failed}${taken > 0 ? ` taken=${taken}` : ""}`);
       await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : lines);
       if (blocked > 0) printNote(call.self, `blocked by ${describeBlockers(status)}: ${blocked} of the ${ready} ready`);
       if (status.childrenOfDeadParents) {

@@ -4,7 +4,7 @@ import { type JobStatus, type PicoJob, readJob } from "../../client/queue/job.ts
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { LISTED_STATES } from "../../wire/jobs.ts";
+import { LISTED_STATES, waitsForNext } from "../../wire/jobs.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
@@ -24,11 +24,13 @@ import { findOperandRefOfAnyJob } from "./job-operand.ts";
 import { pageSizeFor, printPages } from "./job-pages.ts";
 import { JobTable } from "./job-table.ts";
 import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { unlessFailed } from "./signal-report.ts";
 
 const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job, with the key and headers", null);
 const COLUMNS =
   "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body. If the queue remembers how a " +
-  "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate, or that has replaced it. A job that sleeps or " +
+  "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate, " +
+  "or that has replaced it or taken it as a message. A job that sleeps or " +
   'waits has dashes in those, and three more: "sleep", "wait", "retry" or "call", the name of that step, and when it ends at the latest. ' +
   "A priority other than 0 is the 13th column, after dashes for any that are missing.";
 const RETRY_TEXT = "This also ends a delayed job's sleeps, but not its waits for signals. Any other job stays as it is.";
@@ -89,6 +91,7 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     ...forOneJob("result", "wait for a job's result", "", printResult, { retryMs: OFFSET_MAX, findRef: findOperandRefOfAnyJob }),
     description: [
       "Prints it as JSON, and the progress on stderr.",
+      "A job that was taken as a message has the result of the job that took it.",
       "The exit code is 0 if the job succeeded. If it left no result, a note on stderr says so, and stdout stays empty. The exit code " +
         "is 1 if the job is dead, or was cancelled, purged or dropped as a duplicate.",
     ],
@@ -160,7 +163,15 @@ function cancelJobs(call: CommandCall): Promise<number> {
     self.errors.write("cancelled=false\n");
     printNote(self, message);
   };
-  return withJob(call, async (job) => self.errors.write(`cancelled=${await job.cancel()}\n`), { whenMissing });
+  return withJob(call, cancelJob, { whenMissing });
+}
+
+async function cancelJob(job: PicoJob, { self }: CommandCall): Promise<void> {
+  const isCancelled = await job.cancel();
+  self.errors.write(`cancelled=${isCancelled}\n`);
+  // The token may be allowed to cancel the job, but not to look at it.
+  const takenBy = isCancelled ? undefined : (await unlessFailed(job.describe()))?.takenBy;
+  if (takenBy !== undefined) printNote(self, `the job was taken as a message by ${takenBy}, which is not cancelled`);
 }
 
 async function printResult(job: PicoJob, { self }: CommandCall, open: OpenQueue): Promise<void> {
@@ -174,7 +185,7 @@ async function printResult(job: PicoJob, { self }: CommandCall, open: OpenQueue)
     const mayHaveRecord = error.reason === "removed" && (await finishedStreamOf(open)) !== null;
     const finished = mayHaveRecord ? await lookUpFinishedJob(self, open, await job.describe()) : null;
     if (finished?.resultJson !== undefined) return void (await printLines(self, [compactJson(finished.resultJson)]));
-    if (error.outcome === "succeeded") return printNote(self, error.message);
+    if (error.outcome === "succeeded" || error.outcome === "taken") return printNote(self, error.message);
     if (finished?.outcome === "succeeded") return printNote(self, "the job succeeded, but its record has no result");
     throw new PicoError("gone", `the job is ${error.reason}: ${escapeField(error.message)}`);
   }
@@ -187,6 +198,9 @@ async function describeJob(job: PicoJob, call: CommandCall, open: OpenQueue): Pr
   const { failedStep } = finished ?? status;
   if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");
   if (status.replacedBy !== undefined) printNote(call.self, `the job has been rerun, and goes on as ${status.replacedBy}`);
+  const { takenBy } = finished ?? status;
+  if (takenBy !== undefined) printNote(call.self, `the job was taken as a message by ${takenBy}`);
+  if (status.notTaken !== undefined) printNote(call.self, status.notTaken);
   if (failedStep !== undefined && !call.values.isOn("--json")) {
     printNote(call.self, `the last error came from the step ${JSON.stringify(failedStep)}`);
   }
@@ -212,6 +226,8 @@ async function retryJob(job: PicoJob, call: CommandCall): Promise<void> {
   noteOpenCall(call, before);
   await noteInvalidSignal(call, job, before);
   if (before?.wait?.type !== "wait") return;
+  if (waitsForNext(before.wait))
+    return printNote(self, "the job still waits for a message; send one with its key, or use pico queue time-out");
   const names = (before.waits ?? [before.wait]).filter(({ type }) => type === "wait").map(({ name }) => JSON.stringify(name));
   printNote(self, `the job still waits for ${names.join(", ")}; to end a wait, use pico queue signal or pico queue time-out`);
 }

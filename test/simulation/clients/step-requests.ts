@@ -93,7 +93,12 @@ export class StepRequests {
   /** Returns false if the request has failed. */
   async signal(job: SteppedJob, name: string, value: string): Promise<boolean> {
     this.checker.noteEnding(job, name, value);
-    const isAccepted = await this.#ask(job, "first", `signal ${name} ${value}`, (jobs, ref) => jobs.signal(ref, name, value));
+    const isAccepted = await this.#ask(
+      job,
+      "first",
+      `signal ${name} ${value}`,
+      async (jobs, ref) => (await jobs.signal(ref, name, value)).accepted,
+    );
     if (isAccepted !== null && job.reruns.length === 0) this.checker.sawSignal(job, name, value, isAccepted);
     return isAccepted !== null;
   }

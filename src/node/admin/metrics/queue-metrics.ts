@@ -10,10 +10,10 @@ function perQueue(name: string, help: string, read: (sample: QueueSample) => num
   );
 }
 
-/** The queue stores `succeeded` and `failed`, so they continue after a restart or a move. `forgottenIds` starts again from 0. */
-function totalPerQueue(name: string, help: string, total: "succeeded" | "failed" | "forgottenIds"): MetricDefinition {
+/** The queue stores the first three, so they continue after a restart or a move. `forgottenIds` starts again from 0. */
+function totalPerQueue(name: string, help: string, total: "succeeded" | "failed" | "taken" | "forgottenIds"): MetricDefinition {
   return labelled("counter", name, help, ["queue"], ({ queues }) =>
-    queues.queues.map((sample) => ({ labels: { queue: sample.queue }, value: sample[total] })),
+    queues.queues.map((sample) => ({ labels: { queue: sample.queue }, value: sample[total] ?? 0 })),
   );
 }
 
@@ -28,6 +28,7 @@ export const QUEUE_METRICS: readonly MetricDefinition[] = [
   ),
   totalPerQueue("pico_queue_succeeded_total", "Jobs of a queue that were acknowledged", "succeeded"),
   totalPerQueue("pico_queue_failed_total", "Attempts at a queue's jobs that failed", "failed"),
+  totalPerQueue("pico_queue_taken_total", "Jobs of a queue that others took as messages", "taken"),
   totalPerQueue("pico_queue_forgotten_ids_total", "Ids and unique names that a queue forgot early for lack of room", "forgottenIds"),
   perQueue("pico_queue_lost_messages", "Messages that were removed from a queue's source before they were settled", ({ lost }) => lost),
   perQueue("pico_queue_sleepers", "Jobs of a queue that sleep or wait for a retry", ({ sleepers = 0 }) => sleepers),

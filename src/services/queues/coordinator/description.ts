@@ -117,6 +117,7 @@ async function countJobs({ core, deadLetters, workflows }: Features): Promise<Co
     unfinishedIdsMax: state.unfinishedIds.sizeMax,
     dead,
     lost: state.totals.lost,
+    ...(state.totals.taken !== undefined && { taken: state.totals.taken }),
     held: retainedJobs,
     busiestKey,
     ...(childrenOfDeadParents > 0 && { childrenOfDeadParents }),

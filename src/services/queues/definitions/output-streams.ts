@@ -27,8 +27,8 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   purged: "the job was purged",
   duplicate: "the job was dropped as a duplicate",
   taken:
-    "an earlier job of its key took the job as a message, so it has no result of its own. To get the result of that job, send both " +
-    "with the option output. Do not send it again",
+    "an earlier job of its key took the job as a message, so it has no result of its own. Its reference leads to the result of that " +
+    "job, if that was sent with the option output. Do not send it again",
   lost: "the job was lost: retention, compaction, a trim or a delete removed it from the queue's source before it was settled",
   moved:
     "a redrive moved the job out of its dead-letter queue, and it runs again under a new reference. It may have succeeded, so do not " +

@@ -31,6 +31,9 @@ export interface SummaryEntry {
   readonly fromMs?: number | undefined;
   /** How long a sleep, a wait or the backoff after a `retry` could last at most. */
   readonly ms?: number;
+  /** These two are as in the step's record: a wait for a message, and the reference of the job that a signal has taken. */
+  readonly forNext?: true;
+  readonly took?: string;
   /** When a sleep, a wait or a call ended. */
   readonly endedAtMs?: number | undefined;
   /** Only a call has these four. It lacks the last if the ends of its children are not known. */
@@ -72,14 +75,15 @@ export class WorkflowSummaryBuilder {
 
   /** Call it with each record in order, even if the list is full. A later record may end a wait or a call that is listed. */
   add(step: StoredStep, offset: number): void {
-    const { type, name, ms, atMs } = step;
+    const { type, name, ms, forNext, took, atMs } = step;
+    const optional = { ...(ms !== null && { ms }), ...(forNext && { forNext }), ...(took !== undefined && { took }) };
     const seen = step.seen !== undefined && step.seen <= offset ? step.seen : undefined;
     this.#timesMs.set(offset, atMs);
     if (step.replaces !== undefined) this.#noteReplaced(name, step.replaces);
     if (type === "ended") this.#addEndOfChild(step, offset);
     else if (type === "call") this.#addCall(step, offset);
     // Half of a surrogate pair would make the whole record unreadable for other programs.
-    else this.#list({ entry: { type, name: name.toWellFormed(), atMs, ...(ms !== null && { ms }) }, seen, offset });
+    else this.#list({ entry: { type, name: name.toWellFormed(), atMs, ...optional }, seen, offset });
     const endsWait = type === "signal" || type === "elapsed";
     if (endsWait && !this.#waitEndsMs.has(name.toWellFormed())) this.#waitEndsMs.set(name.toWellFormed(), atMs);
   }

@@ -1,9 +1,10 @@
 /** Runs the cancels and retries that clients ask for, of one job or of a list, on the queue's coordinator. */
 import { isPicoError } from "../../../lib/errors.ts";
 import { afterPossibleEffect } from "../../../wire/error-table.ts";
-import { type JobOrigin, type JobState, refPrefixOf } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, type JobState, refPrefixOf } from "../../../wire/jobs.ts";
 import type { Effects } from "../../coordination/tracked-change.ts";
 import type { QueueRequests } from "../core/calls.ts";
+import type { QueueContext } from "../core/context.ts";
 import type { Core } from "../core/delivery/wiring.ts";
 import { SLICE_JOBS_MAX } from "../core/lookup-slice.ts";
 import { requireOwnRef } from "../definitions/own-ref.ts";
@@ -25,7 +26,7 @@ export function changeJob(queue: ChangingQueue, origin: JobOrigin, kind: ChangeK
   return queue.respondToChange<JobChange>(async (effects) => {
     await queue.core.intake.lookAhead();
     const job = await apply(queue, origin, kind, { effects });
-    const change = effects.complete(describeChange(job, kind));
+    const change = effects.complete({ ...describeChange(job, kind), ...(job === null && describeTaker(queue.context, origin)) });
     if (hasOutput(job)) await queue.context.publishEndEvents();
     return change;
   });
@@ -47,7 +48,11 @@ export function changeJobs(queue: ChangingQueue, changes: readonly ListedChange[
           const job = await apply(queue, origin, change, { effects: ofJob, turn, holder });
           hasAnyOutput ||= hasOutput(job);
           const wasCancelled = job === null && change.action === "cancel" && context.state.history.find(origin)?.outcome === "cancelled";
-          return { ...describeChange(job, change), ...(wasCancelled && { wasCancelled }) };
+          return {
+            ...describeChange(job, change),
+            ...(wasCancelled && { wasCancelled }),
+            ...(job === null && describeTaker(context, origin)),
+          };
         } catch (error) {
           throw ofJob.hasAny && isPicoError(error) ? afterPossibleEffect(error) : error;
         }
@@ -94,6 +99,12 @@ function describeChange(job: Job | null, { action, state, tag }: ChangeKind): Jo
   if (tag !== undefined) return { changed: retryTagOf(job) === tag, previousState: job.state };
   if (state !== undefined) return { changed: job.state === state, previousState: job.state };
   return describeUnconditional(action, job.state);
+}
+
+/** Names the job that has taken this one as a message, if any. */
+export function describeTaker({ state, queue }: QueueContext, origin: JobOrigin): Pick<JobChange, "takenBy"> {
+  const taker = state.takerOf(origin);
+  return taker === null ? {} : { takenBy: formatRef(refPrefixOf(queue), taker) };
 }
 
 /** Describes a change without a condition, of a job that was in this state. */

@@ -38,6 +38,8 @@ export function findForgottenCompensation(
   const keptWork = kept.filter(isCompletedWork);
   if (keptWork.length === 0) return null;
   const forgottenNames = new Set(forgotten.filter(({ type }) => type !== "retry").map(operationOf));
+  // The timeout of a wait for a message may be kept without its start.
+  for (const { type, name } of kept) if (type === "elapsed") forgottenNames.delete(name);
   for (const { name, offset } of failuresOf(steps, abandonedCalls)) {
     if (!forgottenNames.has(name)) continue;
     // The failure of a step also fails the steps around it, which have done nothing since.

@@ -49,6 +49,7 @@ const Outcome = t.Object(
     wasCancelled: t.Optional(
       t.Boolean({ description: "True if a cancel has found the job cancelled already, and the queue remembers that" }),
     ),
+    takenBy: t.Optional(t.String({ description: "The reference of the job that had taken this one as a message" })),
     mayHaveChanged: t.Optional(t.Boolean({ description: "With `alone`: whether the change may have taken effect all the same" })),
     error: t.Optional(t.String({ description: "The code of the error, if the change has failed" })),
     message: t.Optional(t.String({ description: "The message of that error" })),

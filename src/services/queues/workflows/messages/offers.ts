@@ -61,6 +61,8 @@ export class Offers implements Messages {
   readonly #refusals = new WeakMap<Entry, Refusal>();
   /** The keys of takers. A taker's record may be days old, and would otherwise be fetched from the object store for each message. */
   readonly #keys = new WeakMap<Entry, Uint8Array>();
+  /** The takers whose steps have messages that they have yet to reach. A new message must not overtake those. */
+  readonly #withKeptMessages = new WeakSet<Entry>();
 
   constructor(
     private readonly context: QueueContext,
@@ -98,8 +100,10 @@ export class Offers implements Messages {
     this.#refusals.set(taker.next, { taker, reason: DECLINED, leaseId: taker.leaseId });
   }
 
-  async take(taker: Entry, { name: wait, took }: NewStep, from: number): Promise<boolean> {
+  async take(taker: Entry, { name: wait, took }: NewStep, from: number, waits: Waits): Promise<boolean> {
     const { leaseId } = taker;
+    // The worker may have read the steps from an earlier coordinator.
+    await this.noteSteps(taker, waits);
     const candidate = taker.traits?.wait?.name === wait && this.mayOffer(taker) ? await this.#examine(taker) : null;
     if (candidate === null || this.#refOf(candidate.origin) !== took) return false;
     // Anything may have changed during the read. From here to the start of the take, nothing is awaited.
@@ -108,7 +112,9 @@ export class Offers implements Messages {
     return this.deps.takes.take(taker, candidate, wait, from);
   }
 
-  endTaken(taker: Entry, waits: Waits): Promise<void> | null {
+  noteSteps(taker: Entry, waits: Waits): Promise<void> | null {
+    if (waits.hasKeptMessages) this.#withKeptMessages.add(taker);
+    else this.#withKeptMessages.delete(taker);
     return this.deps.takes.endTaken(taker, waits);
   }
 
@@ -166,6 +172,7 @@ export class Offers implements Messages {
     const origin = originOfEntry(state, message);
     if (origin === null || message.leaseId !== 0 || !state.isSource(message.streamId)) return HAS_RUN;
     if (streams.mayExistSoon(streams.nameOf(origin))) return "it has been sent a signal, which only its own handler can get";
+    if (this.#withKeptMessages.has(taker)) return "the waiting job has yet to reach earlier messages, which a rerun or a restore has kept";
     // In these two cases the taker would be lost at its next delivery, and its messages with it.
     if (this.#isSourceCompacted) return "the source is compacted";
     return state.isRemoved(taker) ? "the record of the waiting job has been removed" : null;

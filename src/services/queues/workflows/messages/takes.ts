@@ -134,13 +134,16 @@ export class Takes {
   /** Stores the signals that a restore has lost, although their messages have ended (`restore/take-repair.ts`). */
   async #restoreSignals(name: string, lost: readonly LostTake[]): Promise<void> {
     const { state } = this.context;
-    for (const take of lost) {
-      await this.#ensureSignal(name, take, take.position, take.origin);
-      await this.#wakeTaker(name, take);
-    }
+    const { waits } = await this.deps.streams.summaryOf(name);
+    const missing = lost.filter(({ origin }) => !waits.hasTaken(this.#refOf(origin)));
+    for (const take of missing) await this.#ensureSignal(name, take, take.position, take.origin);
+    // A repeat after a failure may find nothing missing, and must still wake the taker.
+    const last = lost.at(-1);
+    if (last !== undefined) await this.#wakeTaker(name, last);
     this.#lost.delete(name);
+    // The list may be long, so it is written only once more.
     const { lostTakes: _, ...config } = state.config;
-    state.configure(this.#lost.size === 0 ? config : { ...config, lostTakes: [...this.#lost.values()].flat() });
+    if (this.#lost.size === 0) state.configure(config);
   }
 
   /** Stores the take's signal unless the steps have it already. Returns false if the take must be given up. */
