@@ -1,15 +1,13 @@
 /** Runs the handlers that the guides to workflows and child jobs show. `test/client/examples.ci.test.ts` checks their types. */
 import { afterAll, expect, test } from "bun:test";
-import { readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { PermanentError, type QueueMessage, type QueueSchemas, type Schema, type TypedMessage, unchecked } from "../../src/client/index.ts";
 import { fastForward } from "../../src/testing/index.ts";
 import { Scene } from "../client/queue/step-scene.ts";
 import { QUIETLY, useSharedNode } from "../client/queue/typed/shared-node.ts";
 import { eventually } from "../support/eventually.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
+import { importBlock } from "./import-block.ts";
 
-const ROOT = join(import.meta.dir, "../..");
 const DAY_MS = 86_400_000;
 const ALBUM_SCHEMAS = { body: unchecked<string[]>(), result: unchecked() };
 
@@ -17,24 +15,11 @@ const { client, newQueue } = useSharedNode();
 const folder = await makeTemporaryFolder();
 afterAll(() => folder[Symbol.asyncDispose]());
 
-/** Imports the block whose first line names this file. */
-function importBlock(guide: string, file: string) {
-  const page = readFileSync(join(ROOT, "docs/guides", guide), "utf8");
-  const block = page.split(/^```.*\n/m).find((text) => text.startsWith(`// ${file}\n`));
-  if (block === undefined) throw new Error(`${guide} has no block for ${file}`);
-  const code = block
-    .replace('"picomq/client"', JSON.stringify(join(ROOT, "src/client/index.ts")))
-    .replace('"zod"', JSON.stringify(Bun.resolveSync("zod", ROOT)));
-  const path = join(folder.path, file);
-  writeFileSync(path, code);
-  return import(path);
-}
-
-const { handleOrder, orderSchemas } = await importBlock("workflows.md", "orders.ts");
-const { handleBackfill } = await importBlock("workflows.md", "backfills.ts");
-const { handleAlbum, photoSchemas } = await importBlock("child-jobs.md", "albums.ts");
-const { handleNewsletter } = await importBlock("child-jobs.md", "newsletter.ts");
-const { handleCheckout, paymentSchemas } = await importBlock("child-jobs.md", "checkout.ts");
+const { handleOrder, orderSchemas } = await importBlock(folder, "workflows.md", "orders.ts");
+const { handleBackfill } = await importBlock(folder, "workflows.md", "backfills.ts");
+const { handleAlbum, photoSchemas } = await importBlock(folder, "child-jobs.md", "albums.ts");
+const { handleNewsletter } = await importBlock(folder, "child-jobs.md", "newsletter.ts");
+const { handleCheckout, paymentSchemas } = await importBlock(folder, "child-jobs.md", "checkout.ts");
 
 function resize(job: TypedMessage): string {
   if (job.data === "broken") throw new PermanentError("not an image");

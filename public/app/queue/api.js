@@ -106,7 +106,7 @@ export async function signalJob(name, ref, signalName, valueJson) {
   return (await sendForJson(`${jobPath(name, ref)}/signals`, request)).value.accepted;
 }
 
-/** Returns false if the job no longer waits for this signal. */
+/** Returns false if the job is no longer in this wait. */
 export async function timeOutWait(name, ref, signalName) {
   return (await sendJson("POST", `${jobPath(name, ref)}/timeouts`, { name: signalName })).timedOut;
 }

@@ -27,7 +27,7 @@ export function newJobId() {
 export function canSendAgain({ state, outcome, body, body_b64: encoded, payload, movedTo, duplicateOf }) {
   // The body of a job with a payload is only a claim check.
   const hasOwnBody = payload === undefined && (body ?? encoded) !== undefined;
-  const isWorkElsewhere = movedTo !== undefined || duplicateOf !== undefined || outcome === "duplicate";
+  const isWorkElsewhere = movedTo !== undefined || duplicateOf !== undefined || outcome === "duplicate" || outcome === "taken";
   return state === "done" && hasOwnBody && !isWorkElsewhere;
 }
 

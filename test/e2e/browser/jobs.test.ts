@@ -226,7 +226,7 @@ describeInBrowser("the jobs of a queue", () => {
       await page.getByRole("button", { name: "Time out" }).click();
       await queue.job(ref).signal("second");
       await page.getByRole("dialog").getByRole("button", { name: "Time out" }).click();
-      await page.getByText("no longer waits for this signal").waitFor();
+      await page.getByText("is no longer in this wait").waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
     },
     TEST_MS_MAX,

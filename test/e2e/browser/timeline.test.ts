@@ -80,6 +80,41 @@ describeInBrowser("the timeline of a job", () => {
   );
 
   test(
+    "shows each message of a conversation, before and after its end, and a taken job leads to its taker",
+    async () => {
+      const chats = client.queue("chats");
+      await chats.create({ ordered: true, finishedJobs: "/chats-finished" });
+      const ref = await chats.send("hello", { key: "ada" });
+      await chats.send(HOSTILE, { key: "ada" });
+      const converse = async (job) => {
+        for (let turn = 1; (await job.next(`turn ${turn}`, HOUR_MS)) !== undefined; turn++);
+      };
+      const working = chats.work(converse, { untilEmpty: true });
+      const page = await dashboard.open(`#/queues/chats?job=${ref}`);
+      const steps = stepsIn(page);
+      const message = steps.getByRole("listitem").filter({ hasText: "message for turn 1" });
+      expect(await message.locator("code").textContent()).toBe(JSON.stringify(HOSTILE));
+      await page.getByText("awaits message").waitFor();
+      await page.getByText('waits for the next message in "turn 2"').waitFor();
+      expect(await page.getByRole("button", { name: "Send signal" }).count()).toBe(0);
+      expect(await dashboard.hasRun(page)).toBe(false);
+
+      await page.getByRole("button", { name: "Time out the wait" }).click();
+      await page.getByRole("dialog").getByRole("button", { name: "Time out" }).click();
+      await working;
+      await page.getByText("succeeded").first().waitFor();
+      await steps.getByText("no message for turn 2").waitFor();
+
+      await message.getByRole("link", { name: "this job" }).click();
+      await page.getByText("has taken this one as a message").waitFor();
+      expect(await page.getByRole("button", { name: "Send again" }).count()).toBe(0);
+      await page.getByRole("region", { name: "Related jobs" }).getByRole("link", { name: ref }).click();
+      await message.waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "starts concurrent and nested steps together in a running, dead and finished job, and leads to a dead child that is not listed",
     async () => {
       const books = client.queue("books");

@@ -14,7 +14,7 @@ import { findInvalidSignal, hasFailedOnSignal } from "../invalid-signal.js";
 import { canSendAgain, openSendAgainDialog } from "../sending.js";
 import { nameOf } from "./job-facts.js";
 import { findLateRedriveReason } from "./job-parent.js";
-import { confirmTimeout, waitsForSignal } from "./job-wait.js";
+import { confirmTimeout, waitsForMessage, waitsForSignal } from "./job-wait.js";
 
 const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
 
@@ -52,9 +52,9 @@ export function makeJobButtons(name, onChanged, currentSignal) {
   const timeOut = () => {
     // The job may get its signal, and reach its next wait, while the dialog is open.
     const shown = job;
-    confirmTimeout(shown.wait.name, async () => {
+    confirmTimeout(shown.wait, async () => {
       const isTimedOut = await timeOutWait(name, shown.ref, shown.wait.name);
-      if (!isTimedOut) throw new Error("the job no longer waits for this signal, so nothing was changed");
+      if (!isTimedOut) throw new Error("the job is no longer in this wait, so nothing was changed");
       showToast("The wait has timed out");
       await refresh();
     });
@@ -67,13 +67,13 @@ export function makeJobButtons(name, onChanged, currentSignal) {
     const verb = job.state === "dead" ? "Discard" : "Cancel";
     const cancel = () => openCancelDialog(name, job, queue, refresh);
     const edit = () => openAfterLookup(openEditDialog);
-    if (waitsForSignal(job)) {
+    if (waitsForSignal(job) || waitsForMessage(job)) {
       const send = () => openSignalDialog(name, job, refresh);
       return [
-        actionButton("Send signal", REQUESTS.signalJob, send),
+        waitsForSignal(job) && actionButton("Send signal", REQUESTS.signalJob, send),
         actionButton("Time out the wait", REQUESTS.timeOutWait, timeOut),
         actionButton(verb, REQUESTS.cancelJob, cancel),
-      ];
+      ].filter(Boolean);
     }
     const replaceSignal = () => openAfterLookup(openReplaceSignalDialog);
     return [
@@ -86,7 +86,7 @@ export function makeJobButtons(name, onChanged, currentSignal) {
   const show = (current, description) => {
     job = current;
     queue = description;
-    const offers = [job.state, waitsForSignal(job) && job.wait.name, canRetry(job), canSendAgain(job), canReplaceSignal(job)];
+    const offers = [job.state, job.wait?.type === "wait" && job.wait.name, canRetry(job), canSendAgain(job), canReplaceSignal(job)];
     renderWhenChanged(node, offers, makeButtons);
   };
   return { node, show };

@@ -41,6 +41,7 @@ function relativesOf(job, parent) {
   const relatives = [
     ["Parent", { ref: job.parent, state: parent === null ? undefined : stateLabelOf(parent) }],
     ["Duplicate of", { ref: job.replacedBy === undefined ? job.duplicateOf : undefined }],
+    ["Taken by", { ref: job.takenBy }],
     ["Redriven as", { ref: job.movedTo }],
     ["Replaced by", { ref: job.replacedBy }],
   ];

@@ -126,7 +126,7 @@ function factsOfUnfinished({ state, dueAt, deadAt, wait, call, children, hasMove
 }
 
 function factsOfEnd(job, nowMs) {
-  const { timestamp, startedAt, deadAt, endedAt, duplicateOf, isBodyOmitted } = job;
+  const { timestamp, startedAt, deadAt, endedAt, duplicateOf, takenBy, isBodyOmitted } = job;
   const hasEnd = endedAt !== undefined;
   return [
     deadAt !== undefined && deadAt !== endedAt && `died ${formatMoment(deadAt, nowMs)}`,
@@ -134,6 +134,7 @@ function factsOfEnd(job, nowMs) {
     hasEnd && startedAt !== undefined && !isRunEndUnknown(job) && `ran ${formatDuration(Math.max(0, runEndOf(job) - startedAt))}`,
     hasEnd && timestamp !== undefined && `${formatDuration(Math.max(0, endedAt - timestamp))} from send to end`,
     duplicateOf !== undefined && job.replacedBy === undefined && `duplicate of ${duplicateOf}`,
+    takenBy !== undefined && `taken by ${takenBy}`,
     isBodyOmitted && "its body was not kept",
   ];
 }

@@ -12,6 +12,7 @@ const LOST = "Retention, a trim or a delete removed this job before it had finis
 const LETTER_GONE = "This job died, and its dead letter is gone. If it was redriven, it may have succeeded since.";
 const DISCARDED = "This job died, and its dead letter was discarded.";
 const REPLACED = "This job died, and a rerun has replaced it.";
+const TAKEN = "An earlier job of the same key has taken this one as a message, so it has not run by itself.";
 const FORGOTTEN = "The queue no longer holds this job, and does not remember how it ended.";
 const PAST_DEATH = "This page shows the record of a death.";
 const PAUSED = "The queue is paused, so no worker gets this job.";
@@ -37,6 +38,7 @@ function explainState(job, queue, nowMs) {
   if (isPastDeath) return `${PAST_DEATH} ${describeSinceDeath(job)}`;
   if (state !== "done") return state === "ready" ? explainReady(job, queue, nowMs) : "";
   if (replacedBy !== undefined) return REPLACED;
+  if (outcome === "taken") return TAKEN;
   if (absence === "in doubt" && (outcome === undefined || outcome === "dead")) return IN_DOUBT;
   if (absence !== undefined) return outcome === undefined ? NOT_FOUND : ONLY_RECORD;
   if (movedTo !== undefined) return MOVED;

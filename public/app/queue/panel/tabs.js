@@ -12,7 +12,7 @@ export const TABS = {
   done: {
     tab: "finished",
     label: "Finished",
-    emptyText: "None. The latest jobs that succeeded, were cancelled or were duplicates appear here.",
+    emptyText: "None. The latest jobs that succeeded, were cancelled, were taken as messages or were duplicates appear here.",
   },
 };
 

@@ -1,7 +1,7 @@
 /** Turns the text of the search box into filters, so that it means the same in every tab. */
 import { parseQuery } from "./query-parser.js";
 
-const OUTCOMES = ["succeeded", "dead", "cancelled", "purged", "duplicate", "lost"];
+const OUTCOMES = ["succeeded", "dead", "cancelled", "purged", "duplicate", "taken", "lost"];
 /** A quoted string, which is left alone, or the place where a condition's path starts, as in `src/services/search/condition-parser.ts`. */
 const STRING_OR_PATH_START = /(?<=[.=<>~]\s*)"(?:[^"\\]|\\.)*"|((?:^|\sand\s|&&)\s*)(?=\.|\[\d+\])/gi;
 

@@ -1,4 +1,4 @@
-/** The timeline of a job's steps, sleeps, waits, signals and calls. That of a finished job comes from the summary in its record. */
+/** The timeline of a job's steps, sleeps, waits, signals, messages and calls. That of a finished job comes from the summary in its record. */
 import { element, setText } from "../../dom.js";
 import { nodeNowMs } from "../../node-clock.js";
 import { errorMessage } from "../../requests.js";
@@ -16,7 +16,7 @@ const INCOMPLETE_TEXT = "This timeline may be incomplete. It has only the steps 
  * `rerunFrom` gets a dead job, and the name of the step whose button the user has clicked.
  */
 export function makeTimeline(name, rerunFrom, signal) {
-  let live = new StepList();
+  let live = new StepList(name);
   const chart = element("div");
   const omission = element("p", { class: "timeline-omission" });
   const note = element("p", { class: "job-facts" });
@@ -46,7 +46,7 @@ export function makeTimeline(name, rerunFrom, signal) {
       // A second signal of one name replaces the first, which is then listed under another name.
       if (page.steps.some((record) => record.type === "signal" && live.hasSignal(record.name)) && !hasRestarted) {
         hasRestarted = true;
-        live = new StepList();
+        live = new StepList(name);
         next = 0;
         continue;
       }
@@ -58,7 +58,7 @@ export function makeTimeline(name, rerunFrom, signal) {
   };
   const summaryList = () => {
     if (summary === null || summary.position !== job.position) {
-      summary = { position: job.position, list: new StepList() };
+      summary = { position: job.position, list: new StepList(name) };
       summary.list.addSummary(job.summary ?? [], { parent: job.firstRef ?? job.ref, isPartial: job.areStepsOmitted });
     }
     return summary.list;

@@ -22,18 +22,21 @@ export function makeScale(layout) {
   const waitMsMax = longestDrawnWaitMs(periods);
   const drawnTimes = new Map([[layout.fromMs, 0]]);
   const middles = [];
+  /** For each time, the number of breaks before it. */
+  const breakCounts = new Map([[layout.fromMs, 0]]);
   let drawnMs = 0;
   for (const { toMs, ms, isWait } of periods) {
     const isShortened = isWait && ms > waitMsMax;
     if (isShortened) middles.push(drawnMs + waitMsMax / 2);
     drawnMs += isShortened ? waitMsMax : ms;
     drawnTimes.set(toMs, drawnMs);
+    breakCounts.set(toMs, middles.length);
   }
   const totalMs = Math.max(1, drawnMs);
   const breaksOf = (span) => {
     const startMs = drawnTimes.get(span.fromMs);
     const endMs = drawnTimes.get(span.toMs);
-    const within = middles.filter((ms) => startMs < ms && ms < endMs);
+    const within = middles.slice(breakCounts.get(span.fromMs), breakCounts.get(span.toMs));
     return pickEvenly(within, BAR_BREAKS_MAX).map((ms) => (ms - startMs) / (endMs - startMs));
   };
   const breaks = pickEvenly(middles, AXIS_BREAKS_MAX).map((ms) => ms / totalMs);
