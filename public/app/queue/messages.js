@@ -2,11 +2,10 @@
 
 /** `NEXT_SUFFIX` in `src/wire/jobs.ts`. */
 const NEXT_SUFFIX = " (next)";
-const MESSAGE_TYPES = ["wait", "signal", "elapsed"];
 
 /** Takes a job's wait, or an entry of its timeline. */
-export function isAboutMessage({ type, name }) {
-  return MESSAGE_TYPES.includes(type) && name.endsWith(NEXT_SUFFIX);
+export function isAboutMessage({ forNext, took }) {
+  return forNext === true || took !== undefined;
 }
 
 /** Returns the name that the handler has given. */

@@ -109,7 +109,7 @@ export function openSendDialog(name, { isFair }, onSent) {
     formats,
     field("Body", body),
     field("Key (optional)", key),
-    field("Id (optional)", id, "The job is dropped if one with this id is unfinished, or has just succeeded or become a dead letter."),
+    field("Id (optional)", id, "The job is dropped if one with this id is unfinished, or was sent recently and has succeeded."),
     field("Delay in seconds (optional)", delay),
     isFair && field("Priority (optional)", priority, `From -${PRIORITY_MAX} to ${PRIORITY_MAX}. Higher goes first.`),
     checkboxRow(output, "Store its progress and result"),

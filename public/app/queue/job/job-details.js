@@ -42,6 +42,7 @@ function relativesOf(job, parent) {
     ["Parent", { ref: job.parent, state: parent === null ? undefined : stateLabelOf(parent) }],
     ["Duplicate of", { ref: job.replacedBy === undefined ? job.duplicateOf : undefined }],
     ["Taken by", { ref: job.takenBy }],
+    ["Blocked by", { ref: job.blockedBy }],
     ["Redriven as", { ref: job.movedTo }],
     ["Replaced by", { ref: job.replacedBy }],
   ];

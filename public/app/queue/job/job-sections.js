@@ -95,9 +95,10 @@ export function describeOutput(events, lastError = "") {
     shownStacks.add(stackOf(text));
     return text;
   };
-  const lines = events.map(({ type, step, attempt, valueJson = "null", error, outcome, repeat }) => {
+  const lines = events.map(({ type, step, attempt, valueJson = "null", error, outcome, repeat, from, to }) => {
     if (type === "started") return `started: attempt ${attempt}`;
     if (type === "step_failed") return `step failed: ${step}, attempt ${attempt}`;
+    if (type === "repeated") return `repeated: ${formatNumberOf(to - from, "earlier report")}`;
     if (repeat === true) return `progress (repeated): ${valueJson}`;
     return `${outcome ?? type}: ${typeof error === "string" ? describeError(error) : valueJson}`;
   });
@@ -111,8 +112,9 @@ export function describeOutput(events, lastError = "") {
 export function percentOf(events) {
   let isReplaying = false;
   for (const { type, value, repeat } of events.toReversed()) {
-    isReplaying ||= repeat === true;
-    if (repeat === true || (isReplaying && type === "started")) continue;
+    const isRepeat = repeat === true || type === "repeated";
+    isReplaying ||= isRepeat;
+    if (isRepeat || (isReplaying && type === "started")) continue;
     if (type !== "progress") return null;
     const percent = value?.percent ?? value;
     if (typeof percent === "number") return Number.isFinite(percent) ? percent : null;
