@@ -30,7 +30,7 @@ test("a chat answers each message with the history so far", async () => {
   const reply = async (history: string[]) => `reply ${histories.push(history.join(", "))}`;
   const [chat, message] = await run(await newOrderedQueue(), ["a", "b", "c"], (job) => handleChat(job, reply), ["message 3"]);
   expect(histories).toEqual(["a", "a, reply 1, b", "a, reply 1, b, reply 2, c"]);
-  expect(await message.describe()).toMatchObject({ outcome: "taken", takenBy: chat.ref });
+  expect(await message.describe()).toMatchObject({ outcome: "taken", takenBy: (await chat.describe()).ref });
 });
 
 test("a debounce indexes only the last change", async () => {

@@ -36,7 +36,7 @@ function describeSinceDeath({ currentLabel = null }) {
 function explainState(job, queue, nowMs) {
   const { state, outcome, absence, lost, movedTo, replacedBy, duplicateOf, isPastDeath, deadAt } = job;
   if (isPastDeath) return `${PAST_DEATH} ${describeSinceDeath(job)}`;
-  if (job.notTaken !== undefined) return `An earlier job of its key waits for a message, but does not take this one: ${job.notTaken}.`;
+  if (job.notTaken !== undefined) return `This job is blocked: ${job.notTaken}.`;
   if (state !== "done") return state === "ready" ? explainReady(job, queue, nowMs) : "";
   if (replacedBy !== undefined) return REPLACED;
   if (outcome === "taken") return TAKEN;
