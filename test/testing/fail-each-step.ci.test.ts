@@ -147,6 +147,23 @@ test("a step does not fail while a call is open, so that the child gains no lead
   expect([result, count]).toEqual(["cached", 1]);
 });
 
+test("a job that takes the next jobs of its key gets each of them once", async () => {
+  const queue = await newQueue(SCHEMAS, { ...SETTINGS, ordered: true });
+  const refs = [];
+  for (const text of ["a", "b", "c"]) refs.push(await queue.send(text, { key: "ada" }));
+  const answered = [];
+  const handler = async (job) => {
+    const answers = [];
+    for (let text = job.data; text !== undefined; text = await job.next(`message ${answers.length}`, 0)) {
+      answers.push(await job.step(`answer ${answers.length}`, () => answered.push(text) && text.toUpperCase()));
+    }
+    return answers;
+  };
+  await queue.work(failEachStepOnce(handler), { untilEmpty: true });
+  expect(await queue.job(refs[0]).result()).toEqual(["A", "B", "C"]);
+  expect(answered).toEqual(["a", "b", "c"]);
+});
+
 test("a job whose steps have other names in each delivery ends, and has repeated their effects", async () => {
   let effectCount = 0;
   await run(async (job) => {

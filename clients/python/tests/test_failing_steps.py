@@ -192,6 +192,24 @@ def test_a_child_is_sent_once_and_the_steps_before_and_after_its_call_fail(pico,
     assert events == ["pay", "print", "labelled", "labelled", "labelled"]
 
 
+def test_a_job_that_takes_the_next_jobs_of_its_key_gets_each_of_them_once(pico, name):
+    answered = []
+
+    def handler(job):
+        answers = []
+        text = job.json()
+        while text is not None:
+            answers.append(job.step(f"answer {len(answers)}", lambda text: answered.append(text) or text.upper(), text))
+            text = job.next(f"message {len(answers)}", 0)
+        return answers
+
+    queue = pico.queue(name)
+    queue.create(lease=600, attempts_max=1, ordered=True)
+    refs = queue.send_many(["a", "b", "c"], key="ada", output=True)
+    queue.work(fail_each_step_once(handler), until_empty=True, on_error=raise_error)
+    assert (queue.job(refs[0]).result(), answered) == (["A", "B", "C"], ["a", "b", "c"])
+
+
 def test_a_job_whose_steps_have_other_names_in_each_delivery_ends_and_has_repeated_their_effects(run):
     effects = []
     run(lambda job: [job.step(f"{name} {uuid.uuid4()}", effects.append, name) for name in ("pay", "ship")])
