@@ -246,6 +246,15 @@ describe("requests", () => {
     expect(await jobs[0].result()).toEqual([0, 1]);
   });
 
+  test("a job without room for another message dies with the server's remedy, and that message runs by itself", async () => {
+    const { queue, jobs } = await queueWith([0, 1], SCHEMAS, { attemptsMax: 3 });
+    const rejection = { error: "conflict", message: "too few records are left; return from the handler before that" };
+    const full = intercepted(queue, (body, send) => (body.includes("forNext") ? Response.json(rejection, { status: 409 }) : send()));
+    await full.work((job) => (job.json() === 0 ? collect(job) : null), QUIETLY);
+    expect(await jobs[0].describe()).toMatchObject({ state: "dead", attempts: 1, error: expect.stringContaining(rejection.message) });
+    expect((await jobs[1].describe()).outcome).toBe("succeeded");
+  });
+
   test("a node that does not know next yet makes the job sleep, with a warning", async () => {
     const { queue, jobs } = await queueWith([0]);
     const rejection = { error: "bad_request", message: "unknown member forNext" };
