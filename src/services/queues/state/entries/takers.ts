@@ -20,7 +20,7 @@ export class Takers {
   /** The takers that have begun to lack a message, and for which the backlog has not been searched since. */
   readonly unsearched = new Set<Entry>();
   #count = 0;
-  #hasWokenLeased = false;
+  readonly #wokenLeased: Entry[] = [];
 
   get count(): number {
     return this.#count;
@@ -34,14 +34,16 @@ export class Takers {
     else if (entry.next === null) this.unsearched.add(entry);
   }
 
-  noteLeasedWoken(): void {
-    this.#hasWokenLeased = true;
+  get hasWokenLeased(): boolean {
+    return this.#wokenLeased.length > 0;
   }
 
-  /** Returns whether a leased taker has been woken since the last call. Its worker may be listening. */
-  takeHasWokenLeased(): boolean {
-    const hasWoken = this.#hasWokenLeased;
-    this.#hasWokenLeased = false;
-    return hasWoken;
+  noteLeasedWoken(taker: Entry): void {
+    this.#wokenLeased.push(taker);
+  }
+
+  /** Returns the leased takers that have been woken since the last call. Their workers may be listening. */
+  takeWokenLeased(): Entry[] {
+    return this.#wokenLeased.splice(0);
   }
 }

@@ -6,8 +6,11 @@
  * The taker's worker stores a wait with the mark `forNext`. While that is open, the responses to its requests about steps offer it the job
  * behind the taker. The worker may check the body first, and then takes that job (`takes.ts`) or declines it.
  *
+ * That costs a request and a write more than a signal does. So a worker that checks no body says `takesAny`, and its message is then taken
+ * without an offer: when it arrives during the taker's lease, or in the write that grants the next one.
+ *
  * Invariants:
- * - A job is taken only by a request of the worker that has the taker's lease. Its arrival only wakes the taker.
+ * - A job is taken only while a worker has the taker, or is about to get it. Until then it can be cancelled, and outlasts its taker.
  * - Only the job directly behind the taker is offered, so a job that cannot be taken is never overtaken.
  * - A wait does not time out while a message that came in time can be taken, or may still be unread.
  */
@@ -16,16 +19,16 @@ import { EMPTY_BYTES } from "../../../../lib/bytes.ts";
 import { PicoError } from "../../../../lib/errors.ts";
 import { requireFeature } from "../../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../../metadata/commands/stream-options.ts";
-import { formatRef, isSameOrigin, type JobOrigin, refPrefixOf, waitsForNext } from "../../../../wire/jobs.ts";
+import { formatRef, isSameOrigin, type JobOrigin, refPrefixOf, STEPS_VERSION, waitsForNext } from "../../../../wire/jobs.ts";
 import { streamsOf } from "../../../cluster/units.ts";
 import { type QueueContext, sentJobOfEntry } from "../../core/context.ts";
-import { originOfEntry } from "../../core/endings/ending-job.ts";
+import { firstOriginOfEntry, originOfEntry } from "../../core/endings/ending-job.ts";
 import type { Intake } from "../../core/intake/intake.ts";
-import type { Job, NewStep, Offer } from "../../definitions/queue-service.ts";
+import type { Job, NewStep, Offer, ReceiveRequest } from "../../definitions/queue-service.ts";
 import { originOf } from "../../definitions/record-headers.ts";
 import type { Jobs } from "../../jobs/jobs.ts";
 import type { Entry } from "../../state/entries/entry.ts";
-import { headOf } from "../../state/entries/key-chains.ts";
+import { headOf, isWithWorker } from "../../state/entries/key-chains.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
 import type { Messages } from "../steps/steps.ts";
 import { type Waits, wake } from "../steps/waits.ts";
@@ -40,6 +43,13 @@ interface Candidate {
   readonly origin: JobOrigin;
   readonly record: StoredRecord;
   readonly value: string;
+}
+
+/** A taker's wait, with the summary and the end of its steps. */
+interface OpenWait {
+  readonly wait: string;
+  readonly waits: Waits;
+  readonly tail: number;
 }
 
 interface Refusal {
@@ -63,13 +73,15 @@ export class Offers implements Messages {
   readonly #keys = new WeakMap<Entry, Uint8Array>();
   /** The takers whose steps have messages that they have yet to reach. A new message must not overtake those. */
   readonly #withKeptMessages = new WeakSet<Entry>();
+  /** By taker, the name of its wait with `takesAny`. It is not stored, because an offer has the same outcome. */
+  readonly #takingAny = new WeakMap<Entry, string>();
 
   constructor(
     private readonly context: QueueContext,
     private readonly deps: OffersDeps,
   ) {}
 
-  checkWait(taker: Entry): void {
+  beginWait(taker: Entry, { name, takesAny }: NewStep): void {
     const problem = "the job cannot wait for the next job of its key";
     if (!this.context.state.config.settings.ordered) throw new PicoError("conflict", `${problem}; use a queue that is ordered`);
     if (taker.keyHash === 0) throw new PicoError("conflict", `${problem}, because it has no key; send it with one`);
@@ -78,6 +90,8 @@ export class Offers implements Messages {
       throw new PicoError("conflict", `${problem}, because the source is compacted, and that job would replace this one; ${remedy}`);
     }
     requireFeature(this.context.view, "nextJobs");
+    if (takesAny === true) this.#takingAny.set(taker, name);
+    else this.#takingAny.delete(taker);
   }
 
   mayOffer(taker: Entry): boolean {
@@ -102,14 +116,50 @@ export class Offers implements Messages {
 
   async take(taker: Entry, { name: wait, took }: NewStep, from: number, waits: Waits): Promise<boolean> {
     const { leaseId } = taker;
+    const isLeased = (): boolean => taker.state === "leased" && taker.leaseId === leaseId;
+    const isTaken = await this.#takeIf(taker, { wait, waits, tail: from }, (message) => isLeased() && this.#refOf(message) === took);
+    // The worker has all records now, and needs no earlier wake.
+    if (isTaken && isLeased()) this.context.state.entries.changeTraits(taker, { isWoken: undefined });
+    return isTaken;
+  }
+
+  /**
+   * Takes the messages of the jobs that a receive has reserved. Returns null if there are none. A take that needs no I/O ends in time to
+   * share the write of the lease. Any other goes on in the background, and the worker's first request about the steps waits for it.
+   */
+  takeForDelivery(reserved: readonly Entry[], { stepsVersion = 1 }: ReceiveRequest): Promise<unknown> | null {
+    const { state, clock } = this.context;
+    if (state.entries.takers.count === 0 || stepsVersion < STEPS_VERSION) return null;
+    const takes = reserved.flatMap((entry) => this.takeWithoutOffer(entry) ?? []);
+    return takes.length === 0 ? null : Promise.race([Promise.allSettled(takes), new Promise<void>((resolve) => clock.soon(resolve))]);
+  }
+
+  /** Starts to take the job's message in the background, if its wait allows that. Returns null otherwise. */
+  takeWithoutOffer(taker: Entry): Promise<void> | null {
+    const { state, inBackground, write } = this.context;
+    const { streams } = this.deps;
+    const wait = this.#takingAny.get(taker);
+    const first = wait === undefined ? null : firstOriginOfEntry(state, taker);
+    if (wait === undefined || first === null || !this.mayOffer(taker)) return null;
+    // If this fails, an offer follows.
+    this.#takingAny.delete(taker);
+    const name = streams.nameOf(first);
+    const taking = streams.withLock(name, async () => {
+      const { waits, next: tail } = await streams.summaryOf(name);
+      await this.#takeIf(taker, { wait, waits, tail }, () => isWithWorker(taker));
+    });
+    inBackground(taking.then(write).finally(this.context.react));
+    return taking;
+  }
+
+  /** Call it under the lock of the taker's steps. `isWanted` is asked just before the take. */
+  async #takeIf(taker: Entry, { wait, waits, tail }: OpenWait, isWanted: (message: JobOrigin) => boolean): Promise<boolean> {
     // The worker may have read the steps from an earlier coordinator.
     await this.noteSteps(taker, waits);
     const candidate = taker.traits?.wait?.name === wait && this.mayOffer(taker) ? await this.#examine(taker) : null;
-    if (candidate === null || this.#refOf(candidate.origin) !== took) return false;
     // Anything may have changed during the read. From here to the start of the take, nothing is awaited.
-    const isCurrent = taker.state === "leased" && taker.leaseId === leaseId && taker.next === candidate.entry;
-    if (!isCurrent || !this.mayOffer(taker)) return false;
-    return this.deps.takes.take(taker, candidate, wait, from);
+    if (candidate === null || taker.next !== candidate.entry || !this.mayOffer(taker) || !isWanted(candidate.origin)) return false;
+    return this.deps.takes.take(taker, candidate, wait, tail);
   }
 
   noteSteps(taker: Entry, waits: Waits): Promise<void> | null {

@@ -105,8 +105,10 @@ export class Takes {
       this.#setTake(name, entry, undefined);
       return false;
     }
-    // The wait is over, so the job behind this message must not wake the taker. Its worker has all records, and needs no earlier wake either.
-    if (taker.state !== "settled") state.entries.changeTraits(taker, { wait: undefined, isWoken: undefined });
+    // The wait is over, so the job behind this message must not wake the taker.
+    if (taker.state !== "settled") state.entries.changeTraits(taker, { wait: undefined });
+    // As after any signal, its worker may be about to put it to sleep.
+    wake(state, taker, nowMs());
     // Like a first delivery, a take ends the time in which the job's unique name drops others.
     const uniqueName = uniqueNameOf(record);
     if (uniqueName !== null) state.uniques.noteLease(uniqueName, entry.streamId, entry.offset, nowMs());

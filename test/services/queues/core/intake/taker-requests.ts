@@ -74,9 +74,9 @@ export class Taker {
     return response;
   }
 
-  async beginWait(ms = HOUR_MS) {
+  async beginWait(ms = HOUR_MS, members: object = {}) {
     this.#turn += 1;
-    return this.exchange({ step: { type: "wait", name: this.#name, ms, forNext: true } });
+    return this.exchange({ step: { type: "wait", name: this.#name, ms, forNext: true, ...members } });
   }
 
   /** Resolves with the response, or with "open" if there is no news. */
