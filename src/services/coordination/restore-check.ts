@@ -89,6 +89,20 @@ async function findChanged(
   return changed;
 }
 
+/** Returns the offsets that these streams have got from this time on. It opens only the streams that may have any. */
+export async function findAppendedSince(
+  deps: RestoreCheckDeps,
+  readerName: string,
+  streamIds: readonly number[],
+  sinceMs: number,
+): Promise<{ readonly streamId: number; readonly from: number; readonly to: number }[]> {
+  const peeked = await deps.cluster.peek(streamIds.toSorted((left, right) => left - right));
+  const changed = streamIds.filter((streamId) => (peeked.get(streamId)?.lastTimestampMs ?? sinceMs) >= sinceMs);
+  const starts = await locate(deps, readerName, changed, sinceMs);
+  const tails = await locate(deps, readerName, changed, null);
+  return Array.from(starts, ([streamId, from]) => ({ streamId, from, to: tails.get(streamId) ?? from }));
+}
+
 /** The trim point and a seal are in the metadata, so the records before them were acknowledged before the backup began. */
 function mayHaveLost(entry: StreamEntry | null, position: number): boolean {
   return entry !== null && position > entry.startOffset && !entry.segment?.seal;

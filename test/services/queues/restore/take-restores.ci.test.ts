@@ -64,7 +64,6 @@ test.each([false, true])("a queue that is older ends the messages that the steps
   const nodes = new Nodes();
   try {
     const { queue, refs, taker } = await restoredTaker(nodes, "queue", isAnnounced);
-    await taker.exchange();
     await queue.call("POST", "/settle", { ack: [taker.job.receipt] });
     expect((await queue.call("POST", "/receive", NEW_WORKER)).messages).toEqual([]);
     for (const ref of refs) expect(await lookUp(queue, ref)).toMatchObject({ outcome: "taken", takenBy: taker.ref });
