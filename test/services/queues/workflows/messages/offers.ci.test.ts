@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { JobRequests } from "../../job-requests.ts";
-import { NEW_WORKER } from "../steps/failing-jobs.ts";
-import { HOUR_MS, LARGE_VALUE, Taker, takeOf, waitFor } from "./takers.ts";
+import { fillSteps, NEW_WORKER } from "../steps/failing-jobs.ts";
+import { HOUR_MS, LARGE_VALUE, startOf, Taker, takeOf } from "./takers.ts";
 
 test("a job takes the later jobs of its key in order, and one that it leaves runs by itself", async () => {
   await using cluster = new PayloadCluster();
@@ -12,7 +12,7 @@ test("a job takes the later jobs of its key in order, and one that it leaves run
   const refs = [await taker.send("one"), await taker.send({ two: 2 }), await taker.send(3)];
   expect([await taker.next("1"), await taker.next("2")]).toEqual(["one", { two: 2 }]);
   expect((await queue.call("GET", `/messages/${taker.ref}/steps`)).steps.slice(0, 2)).toMatchObject([
-    waitFor("1"),
+    startOf("1"),
     { ...takeOf("1", refs[0]), value: "one" },
   ]);
   expect(await queue.job(refs[0])).toEqual({
@@ -222,7 +222,7 @@ test.each([
   ["it has no key", {}, { key: undefined }, /^409 .*it has no key/],
 ])("a job cannot wait for a message if %s", async (_name, settings, job, error) => {
   await using cluster = new PayloadCluster();
-  expect(await (await Taker.start(cluster, settings, job)).errorOf(waitFor("1"))).toMatch(error);
+  expect(await (await Taker.start(cluster, settings, job)).errorOf(startOf("1"))).toMatch(error);
 });
 
 test("a job cannot wait for a message in a compacted source, where that would replace it", async () => {
@@ -231,7 +231,7 @@ test("a job cannot wait for a message in a compacted source, where that would re
   await queue.node.create("/jobs", { "pico-compact": "true" });
   await queue.call("PUT", "", { ordered: true, source: "/jobs" });
   await queue.post({ key: "a" });
-  expect(await (await Taker.receive(queue)).errorOf(waitFor("1"))).toMatch(/^409 .*the source is compacted/);
+  expect(await (await Taker.receive(queue)).errorOf(startOf("1"))).toMatch(/^409 .*the source is compacted/);
 });
 
 test("a job takes messages from a topic", async () => {
@@ -246,11 +246,32 @@ test("a job takes messages from a topic", async () => {
   expect(await queue.job(ref)).toMatchObject({ takenBy: taker.ref });
 });
 
+test("a job of a fair queue takes its messages in the order of their sends, whatever their priorities", async () => {
+  await using cluster = new PayloadCluster();
+  const taker = await Taker.start(cluster, { fair: true });
+  await taker.send(1, { priority: -5 });
+  await taker.send(2, { priority: 5 });
+  expect([await taker.next("1"), await taker.next("2")]).toEqual([1, 2]);
+});
+
+test("near its limit of records a job can begin no wait, and the message starts a new job", async () => {
+  await using cluster = new PayloadCluster();
+  const taker = await Taker.start(cluster);
+  await fillSteps(taker.queue, taker.job, 0, 9900);
+  taker.from = 9900;
+  await taker.send(1);
+  const ref = await taker.send(2);
+  expect(await taker.next("1")).toBe(1);
+  expect(await taker.errorOf(startOf("2"))).toMatch(/^409 the job has 9902 of at most 10000 records/);
+  await taker.die();
+  expect(await taker.queue.refsReceived()).toEqual([ref]);
+});
+
 test("a job cannot wait for a message until all nodes are upgraded", async () => {
   await using cluster = new PayloadCluster();
   await cluster.start(2, 17);
   const taker = await Taker.start(cluster);
-  expect(await taker.errorOf(waitFor("1"))).toMatch(/^503 a wait for the next job of a key cannot be used yet: node 2/);
+  expect(await taker.errorOf(startOf("1"))).toMatch(/^503 a wait for the next job of a key cannot be used yet: node 2/);
 });
 
 test.each([

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { eventually } from "../../../../support/eventually.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { erase, WITH_DEAD_LETTER_QUEUE } from "../../erasure/erasing.ts";
+import { countJobsWithSteps } from "../../stored-steps.ts";
 import { LARGE_VALUE, Taker } from "./takers.ts";
 
 /** The first job has taken the message 1. */
@@ -160,6 +161,6 @@ test.each([
   for (const each of [ref, taker.ref, takenBy]) expect((await queue.call("GET", `/messages/${each}/steps`)).steps).toEqual([]);
   await eventually("no steps are stored", async () => {
     await cluster.clock.advance(10_000);
-    return queue.node.core.metadata.view.listStreams("", null, 100).every(({ name }) => !name.includes("steps"));
+    return (await countJobsWithSteps(queue.node)) === 0;
   });
 });

@@ -64,7 +64,7 @@ export class Taker {
   }
 
   wait(name: string, ms = HOUR_MS) {
-    return this.exchange({ step: waitFor(name, ms) });
+    return this.exchange({ step: startOf(name, ms) });
   }
 
   take(name: string, took: string) {
@@ -102,7 +102,7 @@ export class Taker {
   }
 }
 
-export function waitFor(name: string, ms = HOUR_MS) {
+export function startOf(name: string, ms = HOUR_MS) {
   return { type: "wait", name: `${name} (next)`, ms, forNext: true };
 }
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { fromStepRecord, toStepRecord } from "../../../../../src/services/queues/workflows/steps/step-format.ts";
 import { STEP_RECORDS_MAX, STEP_WAIT_MS_MAX } from "../../../../../src/wire/jobs.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
-import { exchange, failure, leasedJob, NEW_WORKER, storeAll } from "./failing-jobs.ts";
+import { exchange, failure, fillSteps, leasedJob, NEW_WORKER, storeAll } from "./failing-jobs.ts";
 
 const REOPENED = { type: "reopened", name: "ship" };
 const REFUND = { type: "step", name: "refund", value: 1, seen: 1, used: 1 };
@@ -84,8 +84,12 @@ describe("a backoff", () => {
 test("retries do not end at the limit of records, but slow down after the first thousand", async () => {
   await using cluster = new PayloadCluster();
   const { queue, job } = await leasedJob(cluster, { attemptsMax: null, backoffMs: 0 });
-  const retries = Array.from({ length: 2 * STEP_RECORDS_MAX + 1 }, (_, at) => failure("retry", at + 1));
-  const responses = await storeAll(queue, job, [...retries, { type: "step", name: "ship" }]);
+  const retries = Array.from({ length: 2001 }, (_, at) => failure("retry", at + 1));
+  const responses = await storeAll(queue, job, retries);
+  const count = retries.length + STEP_RECORDS_MAX - 1;
+  await fillSteps(queue, job, retries.length, count);
+  expect(await exchange(queue, job, count, { type: "step", name: "ship" })).toMatchObject({ stored: true });
+  expect(await exchange(queue, job, count + 1, { ...failure("retry", 1), name: "notify" })).toMatchObject({ stored: true });
   expect([999, 1000, 2000].map((at) => responses[at].steps[0].ms)).toEqual([0, 100, 100_100]);
 });
 

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import type { JobRequests } from "../../job-requests.ts";
-import { failure, leasedJob, NEW_WORKER, storeAll } from "./failing-jobs.ts";
+import { failure, fillSteps, leasedJob, NEW_WORKER, storeAll } from "./failing-jobs.ts";
 
 const REFUNDED = [failure("failed", 1), { type: "step", name: "refund", seen: 1, used: 1 }];
 
@@ -46,6 +46,16 @@ test("an older worker gets a job whose steps have no failure", async () => {
   const { queue, job } = await leasedJob(cluster);
   await storeAll(queue, job, [{ type: "step", name: "charge", seen: 0, used: 0 }]);
   expect(await queue.receive({ release: [job.receipt] })).toMatchObject([{ ref: job.ref }]);
+});
+
+test.each([
+  [1000, 1],
+  [1001, 0],
+])("a worker of version 2 that asks for a job with %i records gets %i", async (recordCount, jobCount) => {
+  await using cluster = new PayloadCluster();
+  const { queue, job } = await leasedJob(cluster);
+  await fillSteps(queue, job, 0, recordCount);
+  expect(await queue.receive({ release: [job.receipt], stepsVersion: 2 })).toHaveLength(jobCount);
 });
 
 test("an older worker does not get the job with its own settlement, nor the later jobs of its key", async () => {

@@ -4,10 +4,12 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { ClusterStreams } from "../../../../../src/services/cluster/cluster-streams.ts";
 import { stepStreamName } from "../../../../../src/services/queues/definitions/step-stream-names.ts";
 import { fromStepRecord, isSameValue, toStepRecord } from "../../../../../src/services/queues/workflows/steps/step-format.ts";
+import { STEP_RECORDS_MAX } from "../../../../../src/wire/jobs.ts";
 import { QUEUE_LOOKAHEAD } from "../../../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { JobRequests } from "../../job-requests.ts";
 import { countJobsWithSteps } from "../../stored-steps.ts";
+import { fillSteps } from "./failing-jobs.ts";
 
 const DAY_MS = 86_400_000;
 const UPKEEP_MS = 11_000;
@@ -121,27 +123,19 @@ test("at the limit of records, only the waits that have begun can end", async ()
   const { queue, message } = await leasedJob(cluster);
   await exchange(queue, message, 0, WAIT);
   await exchange(queue, message, 1, { type: "sleep", name: "rest", ms: 0 });
-  for (let first = 2; first < 1000; first += 100) {
-    const count = Math.min(100, 1000 - first);
-    const requests = Array.from({ length: count }, (_, at) => ({
-      ...message,
-      from: first + at,
-      step: { type: "step", name: `s${first + at}` },
-    }));
-    await queue.call("POST", "/steps", { requests: requests.map(({ ref, receipt, from, step }) => ({ ref, receipt, from, step })) });
-  }
+  await fillSteps(queue, message, 2, STEP_RECORDS_MAX);
   const { ref, receipt } = message;
-  const full = "409 the job has 1000 records of steps, waits and signals, which is the limit";
-  expect(await queue.errorOf("POST", `/messages/${ref}/steps`, { receipt, from: 1000, step: CHARGE })).toStartWith(full);
+  const full = "409 the job has 10000 records of steps, waits and signals, which is the limit";
+  expect(await queue.errorOf("POST", `/messages/${ref}/steps`, { receipt, from: STEP_RECORDS_MAX, step: CHARGE })).toStartWith(full);
   expect(await queue.errorOf("POST", `/messages/${ref}/signals`, { name: "other" })).toStartWith(full);
   const batch = await queue.call("POST", "/steps", {
     requests: [
-      { ref, receipt, from: 1000, step: CHARGE },
-      { ref, receipt, from: 1000 },
+      { ref, receipt, from: STEP_RECORDS_MAX, step: CHARGE },
+      { ref, receipt, from: STEP_RECORDS_MAX },
     ],
   });
   expect(batch.responses.map(({ status }) => status)).toEqual(["alone", "running"]);
-  expect((await exchange(queue, message, 1000, { type: "elapsed", name: "rest" })).stored).toBe(true);
+  expect((await exchange(queue, message, STEP_RECORDS_MAX, { type: "elapsed", name: "rest" })).stored).toBe(true);
   expect(await signal(queue, ref, "approval", 1)).toBe(true);
 });
 
