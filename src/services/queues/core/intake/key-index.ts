@@ -2,8 +2,8 @@
  * Remembers how far `message-finder.ts` has scanned each stream beyond its cursor, and the keys that it has passed. A job that begins to
  * wait later can then find its message without another scan.
  *
- * The index is not stored. It has four bytes of each record's key hash, in arrays by offset. Searching a million of those takes less than a
- * millisecond, so they need no sorting. Once the index is full, the scan goes on without it, and leaves a gap.
+ * The index is not stored. It has four bytes of each record's key hash, in arrays by offset. Searching a million of those takes a millisecond
+ * or two, so they need no sorting. Once the index is full, the scan goes on without it, and leaves a gap.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
 import { streamsOf } from "../../../cluster/units.ts";
