@@ -40,7 +40,17 @@ export class CallDependents {
    * first end.
    */
   of(call: string, outcomeIndex: number): Use[] {
+    return this.#uses.filter(this.#testFor(call, outcomeIndex));
+  }
+
+  /** Whether `of` has a record that is not ignored. It starts with the latest, which mostly decides, because a replay asks for each call. */
+  hasAny(call: string, outcomeIndex: number, isIgnored: (use: Use) => boolean = () => false): boolean {
+    const mayDepend = this.#testFor(call, outcomeIndex);
+    return this.#uses.findLastIndex((use) => mayDepend(use) && !isIgnored(use)) !== -1;
+  }
+
+  #testFor(call: string, outcomeIndex: number): (use: Use) => boolean {
     const roundIndex = this.#roundIndexes.get(call) ?? -1;
-    return this.#uses.filter(({ index, usedCount }) => index > roundIndex && usedCount > outcomeIndex);
+    return ({ index, usedCount }) => index > roundIndex && usedCount > outcomeIndex;
   }
 }

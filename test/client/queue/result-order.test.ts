@@ -34,3 +34,40 @@ async function countReadsInReplay(stepCount: number): Promise<number> {
 test("a replay looks at each record only a few times", async () => {
   expect(await countReadsInReplay(200)).toBeLessThan(200 * 20);
 });
+
+test("a replay of concurrent steps compares each result only a few times, and returns them in the order of their records", async () => {
+  const records = new StepRecords();
+  const order = new ResultOrder(
+    records,
+    () => {},
+    () => false,
+  );
+  const returned: number[] = [];
+  let readCount = 0;
+  const replay = async (index: number) => {
+    const get = () => {
+      readCount += 1;
+      return index;
+    };
+    order.noteOperation(`step ${index}`);
+    const result = resultOf(records.find("value", `step ${index}`) as KnownStep);
+    await order.waitUntilReturnable(Object.defineProperty(result, "resultIndex", { get }));
+    returned.push(index);
+  };
+  const indexes = Array.from({ length: 200 }, (_, index) => index);
+  for (const index of indexes) records.add({ type: "step", name: `step ${index}`, seen: 0, atMs: 0 });
+  await Promise.all(indexes.toReversed().map(replay));
+  expect(returned).toEqual(indexes);
+  expect(readCount).toBeLessThan(200 * 30);
+});
+
+test("one later record shows that the result of an early call has been used", () => {
+  const records = new StepRecords();
+  records.add({ type: "call", name: "bill", value: { queue: "bills", refs: ["ref"] }, seen: 0, atMs: 0 });
+  records.add({ type: "ended", name: "bill", value: { index: 0, end: { type: "result", value: 1 } }, atMs: 0 });
+  for (let seen = 2; seen < 200; seen++) records.add({ type: "step", name: `step ${seen}`, seen, atMs: 0 });
+  const examined: string[] = [];
+  expect(records.mayDependOn({ name: "bill" }, ({ name }) => examined.push(name) === 0)).toBe(true);
+  expect(examined).toEqual(["step 199"]);
+  expect(records.mayDependOn({ name: "bill" }, () => true)).toBe(false);
+});

@@ -53,6 +53,8 @@ export class Operation {
   readonly #beganInRunningStep: boolean;
   /** In a browser, the steps whose functions were running when this operation started. */
   readonly #possiblyEnclosingSteps: readonly Operation[];
+  /** True once an operation has been started inside this step's function. */
+  hasInnerOperations = false;
   /** True if the delivery has halted an operation inside this step's function, so that the function can never end. */
   isInterrupted = false;
   /** True once the handler has awaited the operation, or passed it to a combinator such as `Promise.race`. */
@@ -103,6 +105,7 @@ export class Operation {
     const outer = currentStep?.getStore()?.operation;
     this.enclosingSteps = outer?.delivery === delivery ? [...outer.enclosingSteps, outer] : [];
     this.#enclosingAttempts = this.enclosingSteps.map(({ attempt }) => attempt.number);
+    if (this.outer !== undefined) this.outer.hasInnerOperations = true;
     this.#beganInRunningStep = this.outer?.isRunning === true;
     this.#possiblyEnclosingSteps = currentStep === null ? [...openOperations].filter((operation) => operation.isRunning) : [];
   }
@@ -168,7 +171,12 @@ export class Operation {
     return currentStep ? currentStep.run({ operation: this, attempt: this.attempt, isReport }, run) : run();
   }
 
-  /** Call it when another operation returns to the handler while this one is open. `seen` is `ResultOrder.seen` after that result. */
+  /** Whether this result of the operation may matter to `noteResultOf`. The value of a step matters only to the steps inside it. */
+  mayAffectOthers({ start }: StepResult): boolean {
+    return start.type !== "step" || start.failure !== undefined || this.hasInnerOperations;
+  }
+
+  /** Call it when another operation returns to the handler while this step is open. `seen` is `ResultOrder.seen` after that result. */
   noteResultOf(other: Operation, { start }: StepResult, seen: number): void {
     if (other === this) return;
     const canWinRace = start.type !== "step" && other.outer === undefined;

@@ -66,7 +66,7 @@ export class StepRecords {
   /** The `failed` records, by their indexes. */
   readonly #finalFailures = new Map<number | null, KnownStep>();
   /** The first record of each kind and name, which is the one that counts. */
-  readonly #first = new Map<string, KnownStep>();
+  readonly #first: Record<StepKind, Map<string, KnownStep>> = { value: new Map(), start: new Map(), end: new Map(), call: new Map() };
   readonly #operations: KnownStep[] = [];
   readonly #neededAtByName = new Map<string, number>();
   #count = 0;
@@ -97,7 +97,7 @@ export class StepRecords {
   }
 
   find(kind: StepKind, name: string): KnownStep | undefined {
-    return this.#first.get(`${kind} ${name}`);
+    return this.#first[kind].get(name);
   }
 
   /** Returns a step's final failure, or else its value. A worker that has lost its lease may store a value after the failure. */
@@ -127,7 +127,7 @@ export class StepRecords {
     const kind = KINDS[record.type];
     const known = { ...record, index };
     if (kind === undefined || this.find(kind, record.name) !== undefined) return;
-    this.#first.set(`${kind} ${record.name}`, known);
+    this.#first[kind].set(record.name, known);
     const suffix = kind === "call" ? parseSuffix(record.name)?.suffix : undefined;
     // A name such as "resize (partial 3)" is not that of an operation, so a replay must not expect the handler to use it.
     if (suffix !== undefined) return;
@@ -149,8 +149,9 @@ export class StepRecords {
   }
 
   /** Whether something stored may depend on the result of this `call` or `callEach`. A redrive of a dead child is then ignored. */
-  mayDependOn(call: { readonly name: string }): boolean {
-    return this.dependentsOf(call).length > 0;
+  mayDependOn({ name }: { readonly name: string }, isIgnored?: (use: Use) => boolean): boolean {
+    const resultIndex = this.children.resultIndexOf(name);
+    return resultIndex !== null && this.#callDependents.hasAny(name, resultIndex, isIgnored);
   }
 
   /** Returns the records that may depend on it. */

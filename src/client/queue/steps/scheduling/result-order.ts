@@ -44,6 +44,8 @@ interface Waiting {
 
 export class ResultOrder {
   readonly #waiting: Waiting[] = [];
+  /** Whether `#waiting` is in the order of `resultIndex`. A replay of concurrent steps adds thousands of results at once. */
+  #isSorted = true;
   readonly #unstarted: UnstartedOperations;
   readonly #skippedOperations = new Map<string, KnownStep>();
   /** The `resultIndex` of each result that the handler has received in this delivery. */
@@ -172,6 +174,7 @@ export class ResultOrder {
   /** Resolves when this result may be returned to the handler. */
   waitUntilReturnable(result: StepResult): Promise<void> {
     this.wake();
+    this.#isSorted = false;
     return new Promise((resolve, reject) => this.#waiting.push({ result, resolve, reject }));
   }
 
@@ -214,7 +217,9 @@ export class ResultOrder {
     this.#isReturning = true;
     for (;;) {
       await letPromisesSettle();
-      const [earliest] = this.#waiting.sort((left, right) => left.result.resultIndex - right.result.resultIndex);
+      if (!this.#isSorted) this.#waiting.sort((left, right) => left.result.resultIndex - right.result.resultIndex);
+      this.#isSorted = true;
+      const [earliest] = this.#waiting;
       if (earliest === undefined || this.#missingBefore(earliest.result).length > 0) break;
       if (this.hasOpenCallBefore(earliest.result.resultIndex)) break;
       this.#returnResult(earliest);

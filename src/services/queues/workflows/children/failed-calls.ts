@@ -89,7 +89,7 @@ export class FailedCalls {
   /** Without `parent`, this assumes that it has not died of a child. */
   list(parent?: Job): FailedCall[] {
     return Array.from(this.#calls, ([name, { queue, children, seen, outcomeOffset }]) => {
-      const isFinal = outcomeOffset !== null && this.#dependents.of(name, outcomeOffset).length > 0;
+      const isFinal = outcomeOffset !== null && this.#dependents.hasAny(name, outcomeOffset);
       const deadCount = children.values().reduce((count, { isDead }) => count + Number(isDead), 0);
       const listed = Array.from(children, ([ref, { position }]) => ({ queue, ref, call: name, position }));
       const hasTimedOut = this.#wakeOffsets.some((offset) => offset >= seen && offset < (outcomeOffset ?? this.#nextOffset));

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import heapq
+import itertools
 import queue
 import threading
 from dataclasses import dataclass
@@ -135,6 +137,10 @@ class Call:
     def may_have_lost_race(self) -> bool:
         return self.has_rival or self.is_passed or self.fallback_name is not None or self.cancelled_as is not None
 
+    def has_all_marks_of_race(self) -> bool:
+        """Whether the value of another step can no longer change anything in this call. None of these marks is ever taken back."""
+        return self.is_overtaken and (self.type != "step" or (self.was_awaited and self.has_rival))
+
     def check_awaited(self) -> None:
         """Whatever waits for a task adds a callback to it, which only a private member shows. A thread has none, and counts as awaited."""
         self.was_awaited = self.was_awaited or self.is_from_handler or bool(self.ancestors or getattr(self.caller, "_callbacks", True))
@@ -186,13 +192,20 @@ class ChildCall(Call):
 
 
 class OpenCalls:
-    """The calls that have not ended, by phase. Each phase keeps the order in which its calls have entered it."""
+    """The calls that have not ended, by phase. Each phase keeps the order in which its calls have entered it.
+
+    A replay of concurrent steps holds thousands of results, so nothing that it does for each may go through them all.
+    """
 
     def __init__(self) -> None:
         self._by_phase: dict[Phase, dict[Call, None]] = {phase: {} for phase in get_args(Phase)}
+        #: A heap of the held calls by their places, and then by their arrival. One that has moved on stays until it is at the top.
+        self._held: list[tuple[int, int, Call]] = []
+        self._arrivals = itertools.count()
+        self._unmarked: dict[Call, None] = {}
 
     def __len__(self) -> int:
-        return self.count(*self._by_phase)
+        return sum(map(len, self._by_phase.values()))
 
     def __contains__(self, call: Call) -> bool:
         return call.phase is not None and call in self._by_phase[call.phase]
@@ -206,15 +219,34 @@ class OpenCalls:
     def every(self) -> list[Call]:
         return self.that_are(*self._by_phase)
 
+    def earliest_held(self) -> Call | None:
+        while self._held:
+            place, _, call = self._held[0]
+            if call.phase == "held" and call.place == place:
+                return call
+            heapq.heappop(self._held)
+        return None
+
+    def without_all_marks_of_race(self) -> list[Call]:
+        self._unmarked = {call: None for call in self._unmarked if not call.has_all_marks_of_race()}
+        return list(self._unmarked)
+
     def first(self) -> Call | None:
         return next((call for calls in self._by_phase.values() for call in calls), None)
 
     def move(self, call: Call, phase: Phase | None) -> None:
         if call.phase is not None:
             del self._by_phase[call.phase][call]
+        if not self._by_phase["held"]:
+            self._held.clear()
         call.phase = phase
-        if phase is not None:
-            self._by_phase[phase][call] = None
+        if phase is None:
+            self._unmarked.pop(call, None)
+            return
+        self._by_phase[phase][call] = None
+        self._unmarked[call] = None
+        if phase == "held":
+            heapq.heappush(self._held, (call.place, next(self._arrivals), call))
 
     def are_all_blocked(self, undecided_place: float) -> bool:
         """Whether nothing is left but parked calls, results after this place, and the steps that contain them."""

@@ -207,13 +207,15 @@ def give(state: DeliveryState, call: Call) -> None:
 
 def _note_winner(state: DeliveryState, winner: Call) -> None:
     """Any result may have ended a race with the calls that are still open."""
-    others = state.calls.every()
     is_race_possible = not winner.is_from_handler and state.handler_state != "draining"
     overtaking = None
     is_failed_step = winner.type == "step" and winner.result.error is not None
     can_overtake = state.handler_state != "draining" and (winner.type != "step" or is_failed_step)
+    is_value_of_step = winner.type == "step" and not is_failed_step
+    others = state.calls.without_all_marks_of_race() if is_value_of_step else state.calls.every()
     if can_overtake and any(other.type == "step" for other in others):
         overtaking = Overtaking(winner.place, frozenset(call.caller for call in (winner, *others) if not call.is_from_handler))
+        state.has_overtakings = True
     for other in others:
         has_result = other.phase == "held" or (other.phase == "storing" and not other.is_storing_retry)
         is_unfinished = other.type == "step" or other.phase in ("reading", "ready")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal
 
@@ -146,13 +147,17 @@ class Records:
 
     def may_depend_on(self, name: str) -> bool:
         """Whether a record may depend on the result of this call of children."""
-        return bool(self.dependents_of(name))
+        return any(self.dependents_of(name))
 
-    def dependents_of(self, name: str) -> set[tuple[str, int]]:
-        """Returns the name of each such record, and the last place that it may depend on. A round shows that none before it does."""
+    def dependents_of(self, name: str) -> Iterator[tuple[str, int]]:
+        """Yields the name of each such record, and the last place that it may depend on. A round shows that none before it does.
+
+        It starts with the latest, at which a replay can mostly stop.
+        """
         place = self.children.place_of(name)
         round_index = self._round_indexes.get(name, -1)
-        return {(user, count - 1) for user, index, count in self._uses if place is not None and index > round_index and count > place}
+        if place is not None:
+            yield from ((user, count - 1) for user, index, count in reversed(self._uses) if index > round_index and count > place)
 
     def wait_ended_after(self, place: int) -> str | None:
         """Returns the name of a sleep or a wait that has ended after this place."""

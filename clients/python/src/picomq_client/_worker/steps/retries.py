@@ -62,7 +62,7 @@ def is_held_back(state: DeliveryState, step: Call) -> bool:
 
 def note_call(state: DeliveryState, call: Call) -> None:
     """Call it when the handler makes a call."""
-    if call.ancestors:
+    if call.ancestors or not state.has_overtakings:
         return
     for step in state.calls.every():
         if step.overtaking is not None and call.caller not in step.overtaking.branches:

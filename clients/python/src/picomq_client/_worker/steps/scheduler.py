@@ -36,7 +36,7 @@ class Scheduler:
             for call in waiting:
                 state.refuse(call, state.lease_lost())
         seconds = self._give_next_result()
-        if state.halt is None:
+        if state.halt is None and state.calls.count("ready", "parked") > 0:
             seconds = min(seconds, self._begin_ready_calls(), self._watch_parked_waits())
             seconds = min(seconds, self._watch_parked_steps(), self._sleep_if_blocked())
         if state.halt is not None:
@@ -50,16 +50,14 @@ class Scheduler:
 
     def _give_next_result(self) -> float:
         state = self._state
-        while held := sorted(state.calls.that_are("held"), key=lambda each: each.place):
-            call = held[0]
-            is_step_running = state.calls.count("ready", "running", "calling", "storing") > 0
+        while (call := state.calls.earliest_held()) is not None:
             if (seconds := state.turns.seconds_before(call)) > 0:
                 return seconds
             if self._is_behind_running_step(call) or call.place > state.undecided_place():
                 return math.inf
             if not state.order.must_hold(call):
                 phases.give(state, call)
-            elif state.halt is not None or (state.handler_state == "draining" and not is_step_running):
+            elif state.halt is not None or (state.handler_state == "draining" and not self._is_step_running()):
                 # Out of its order, the result could let the wrong branch win a race.
                 state.refuse(call, state.halt or checks.handler_ended())
             elif any(retries.may_be_added(state, step) for step in self._steps_in_backoff()):
@@ -69,12 +67,16 @@ class Scheduler:
                 state.note_end_of_waiting()
                 if (fallback_name := state.order.missing_fallback_of(call)) is not None:
                     state.warnings.skipped_fallback(call.name, fallback_name)
-                if (released := state.order.skip(held, is_step_running)) is not None:
+                held = sorted(state.calls.that_are("held"), key=lambda each: each.place)
+                if (released := state.order.skip(held, self._is_step_running())) is not None:
                     phases.give(state, released)
                 state.warnings.skipped_calls(state.order.skipped_names())
             else:
                 return TICK_SECONDS
         return math.inf
+
+    def _is_step_running(self) -> bool:
+        return self._state.calls.count("ready", "running", "calling", "storing") > 0
 
     def _is_behind_running_step(self, call: Call) -> bool:
         """A delivery that had lost its lease may have stored a step that this one is still running, and cannot abandon."""

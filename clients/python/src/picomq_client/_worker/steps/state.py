@@ -91,6 +91,8 @@ class DeliveryState:
         #: The calls of children that have no result, and are not cancelled. One that a halt has ended stays, so that nothing overtakes it.
         self.undecided_calls: set[Call] = set()
         self.has_refused_call = False
+        #: Whether any step has got an `overtaking`.
+        self.has_overtakings = False
         self.has_taken_message = False
         self.waited_until = -math.inf
         #: The length of the pauses that have ended.
