@@ -19,6 +19,11 @@ export function lacksMessage(entry: Entry): boolean {
 export class Takers {
   /** The takers that have begun to lack a message, and for which the backlog has not been searched since. */
   readonly unsearched = new Set<Entry>();
+  /**
+   * The takers whose workers have an offer, and have not declined it. Nothing would wake such a job again, so its next snooze ends at once.
+   * Unlike `isWoken`, this is not stored, because that would cost each offer a write.
+   */
+  readonly withOffer = new WeakSet<Entry>();
   #count = 0;
   readonly #wokenLeased: Entry[] = [];
 

@@ -101,6 +101,9 @@ export class Offers implements Messages {
   async offerTo(taker: Entry): Promise<Offer | null> {
     this.wakeIfPaused(taker);
     const candidate = this.mayOffer(taker) ? await this.#examine(taker) : null;
+    const { withOffer } = this.context.state.entries.takers;
+    if (candidate === null) withOffer.delete(taker);
+    else withOffer.add(taker);
     return candidate === null ? null : { ref: this.#refOf(candidate.origin), value: candidate.value };
   }
 
@@ -112,6 +115,7 @@ export class Offers implements Messages {
     const origin = taker.next === null ? null : originOfEntry(this.context.state, taker.next);
     if (taker.next === null || origin === null || this.#refOf(origin) !== ref) return;
     this.#refusals.set(taker.next, { taker, reason: DECLINED, leaseId: taker.leaseId });
+    this.context.state.entries.takers.withOffer.delete(taker);
   }
 
   async take(taker: Entry, { name: wait, took }: NewStep, from: number, waits: Waits): Promise<boolean> {
@@ -155,17 +159,18 @@ export class Offers implements Messages {
   /** Call it under the lock of the taker's steps. `isWanted` is asked just before the take. */
   async #takeIf(taker: Entry, { wait, waits, tail }: OpenWait, isWanted: (message: JobOrigin) => boolean): Promise<boolean> {
     // The worker may have read the steps from an earlier coordinator.
-    await this.noteSteps(taker, waits);
-    const candidate = taker.traits?.wait?.name === wait && this.mayOffer(taker) ? await this.#examine(taker) : null;
+    this.noteSteps(taker, waits);
+    // An append of the wait's end may have failed, and been stored all the same. The entry then still shows the wait.
+    const isWaiting = waits.isOpen(wait) && taker.traits?.wait?.name === wait;
+    const candidate = isWaiting && this.mayOffer(taker) ? await this.#examine(taker) : null;
     // Anything may have changed during the read. From here to the start of the take, nothing is awaited.
     if (candidate === null || taker.next !== candidate.entry || !this.mayOffer(taker) || !isWanted(candidate.origin)) return false;
     return this.deps.takes.take(taker, candidate, wait, tail);
   }
 
-  noteSteps(taker: Entry, waits: Waits): Promise<void> | null {
+  noteSteps(taker: Entry, waits: Waits): void {
     if (waits.hasKeptMessages) this.#withKeptMessages.add(taker);
     else this.#withKeptMessages.delete(taker);
-    return this.deps.takes.endTaken(taker, waits);
   }
 
   async holdsBackTimeout(taker: Entry, untilMs: number): Promise<boolean> {

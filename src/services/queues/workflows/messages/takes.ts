@@ -18,18 +18,17 @@ import type { StoredRecord } from "../../../../engine/records/record.ts";
 import { assert } from "../../../../lib/assert.ts";
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../../../lib/bytes.ts";
-import { formatRef, type JobOrigin, parseRef, refPrefixOf } from "../../../../wire/jobs.ts";
-import { type EndingJob, firstOriginOfEntry, jobOfEntry, jobOfRecord, originOfEntry } from "../../core/endings/ending-job.ts";
+import { formatRef, type JobOrigin, refPrefixOf } from "../../../../wire/jobs.ts";
+import { firstOriginOfEntry, jobOfEntry, originOfEntry } from "../../core/endings/ending-job.ts";
 import { endJobs } from "../../core/endings/endings.ts";
 import type { NewStep } from "../../definitions/queue-service.ts";
 import { uniqueNameOf } from "../../definitions/record-headers.ts";
-import { ignoreMissingJob, type Jobs } from "../../jobs/jobs.ts";
 import type { JobStreamsContext } from "../../results/storage/job-streams.ts";
 import type { Entry, Position } from "../../state/entries/entry.ts";
 import type { LostTake, Take } from "../../state/format/record.ts";
 import type { StepOwners } from "../steps/step-owners.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
-import { noteWaits, type Waits, wake } from "../steps/waits.ts";
+import { noteWaits, wake } from "../steps/waits.ts";
 
 const CONCURRENT_TAKERS_MAX = 16;
 
@@ -41,7 +40,6 @@ interface Message {
 }
 
 interface TakesDeps {
-  readonly jobs: Jobs;
   readonly owners: StepOwners;
   readonly streams: StepStreams;
 }
@@ -51,8 +49,6 @@ export class Takes {
   readonly #pending = new Map<string, Entry>();
   /** By the same names, the takes of `QueueConfig.lostTakes`, oldest first. */
   readonly #lost: Map<string, LostTake[]>;
-  /** The summaries whose messages `endTaken` has checked. */
-  readonly #checked = new WeakSet<Waits>();
 
   constructor(
     private readonly context: JobStreamsContext,
@@ -176,46 +172,14 @@ export class Takes {
     wake(state, taker, nowMs());
   }
 
-  /**
-   * Ends the messages that the taker's steps have, although the queue still holds them. That happens if a restore has left the steps newer
-   * than the queue's state. Returns null if there is nothing to wait for.
-   */
-  endTaken(taker: Entry, waits: Waits): Promise<void> | null {
-    if (this.#checked.has(waits)) return null;
-    const { state } = this.context;
-    const unended = [...waits.takenRefs].flatMap((ref) => parseRef(ref) ?? []).filter((origin) => !state.hasLeftSource(origin));
-    const takerOrigin = originOfEntry(state, taker);
-    if (unended.length > 0 && takerOrigin !== null)
-      return this.#endAll(unended, takerOrigin, taker).then(() => void this.#checked.add(waits));
-    this.#checked.add(waits);
-    return null;
-  }
-
-  async #endAll(messages: readonly JobOrigin[], takerOrigin: JobOrigin, taker: Entry): Promise<void> {
-    const { state, queue } = this.context;
-    const take = { taker: takerOrigin, ...(taker.traits?.hasOutput === true && { hasOutput: true as const }) };
-    for (const origin of messages) {
-      // The restore may have lost the message's record too.
-      const found = await this.deps.jobs.findLatest(origin).catch(ignoreMissingJob);
-      if (found === null || !state.isSource(found.streamId) || state.statusOf(found.streamId, found.offset) !== "waiting") continue;
-      const position = { streamId: found.streamId, offset: found.offset };
-      if (!state.hasJobAt(position)) state.overrides.put({ ...position, override: "skip" });
-      this.#end(jobOfRecord(queue, found.job, position, 0), origin, take);
-    }
-  }
-
-  #endPending(name: string, entry: Entry, take: Take): void {
-    const { state } = this.context;
+  #endPending(name: string, entry: Entry, { taker, hasOutput }: Take): void {
+    const { state, nowMs } = this.context;
     const origin = originOfEntry(state, entry);
     this.#pending.delete(name);
     // A trim may have ended the message meanwhile.
-    if (entry.state !== "settled" && origin !== null) this.#end(jobOfEntry(state, entry), origin, take);
-  }
-
-  #end(message: EndingJob, origin: JobOrigin, { taker, hasOutput }: Pick<Take, "taker" | "hasOutput">): void {
-    const { state, nowMs } = this.context;
-    if (message.hasOutput === true && hasOutput === true) state.originals.share(origin, taker, { isTaken: true });
-    endJobs(state, [{ ...message, duplicateOf: taker }], "taken", nowMs());
+    if (entry.state === "settled" || origin === null) return;
+    if (entry.traits?.hasOutput === true && hasOutput === true) state.originals.share(origin, taker, { isTaken: true });
+    endJobs(state, [{ ...jobOfEntry(state, entry), duplicateOf: taker }], "taken", nowMs());
   }
 
   /** Makes a take pending, or with undefined gives it up. */

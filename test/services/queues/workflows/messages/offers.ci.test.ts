@@ -81,6 +81,15 @@ test("a message wakes its taker, whose first read has the offer", async () => {
   expect((await second.exchange()).offer).toEqual({ ref, value: "one" });
 });
 
+test("a job whose worker neither takes nor declines an offer does not fall asleep", async () => {
+  await using cluster = new PayloadCluster();
+  const first = await Taker.start(cluster);
+  const ref = await first.send(1);
+  await first.wait("1");
+  await first.snooze();
+  expect((await (await Taker.receive(first.queue)).exchange()).offer).toMatchObject({ ref });
+});
+
 test("a request that listens gets an offer at once, unless it declines that", async () => {
   await using cluster = new PayloadCluster();
   const taker = await Taker.start(cluster);

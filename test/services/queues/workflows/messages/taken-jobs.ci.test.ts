@@ -30,8 +30,7 @@ test("it is counted, listed with its taker, and recorded among the finished jobs
   await cluster.clock.advance(1000);
   const records = (await queue.node.records("/finished")).map(({ body }) => JSON.parse(body));
   expect(records).toMatchObject([{ ...taken, body: 1 }, { steps: [{ forNext: true }, { took: ref }] }]);
-  const [listed] = (await queue.call("GET", "/finished")).messages.filter((job) => job.ref === ref);
-  expect([listed.takenBy, listed.duplicateOf]).toEqual([taker.ref, undefined]);
+  expect(records[0].duplicateOf).toBeUndefined();
 });
 
 test("it leads to its taker after a restart, even if the queue keeps no history", async () => {

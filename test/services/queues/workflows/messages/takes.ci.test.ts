@@ -4,7 +4,7 @@ import { unavailable } from "../../../../../src/lib/errors.ts";
 import { OwnStreams } from "../../../../../src/services/queues/results/storage/base/own-streams.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
-import { LARGE_VALUE, Taker, takeOf } from "./takers.ts";
+import { LARGE_VALUE, startOf, Taker, takeOf } from "./takers.ts";
 
 /** Replaces the next append to a stream of steps. `replace` gets a function that makes the real one. */
 function interceptAppend(replace) {
@@ -94,6 +94,18 @@ test.each(Object.keys(FAILURES))("a rerun after a take that has failed %s has th
   await queue.call("POST", `/messages/${taker.ref}/rerun`, {});
   const again = await Taker.receive(queue);
   expect([await again.messages(), await queue.fates(ref)]).toEqual([["hello"], ["taken"]]);
+});
+
+test("a wait whose timeout is stored, although that append has failed, takes no message that arrives later", async () => {
+  await using cluster = new PayloadCluster();
+  const taker = await Taker.start(cluster);
+  await taker.step("large", LARGE_VALUE);
+  await taker.exchange({ step: { ...startOf("1"), takesAny: true } });
+  interceptAppend(FAILURES["after its signal"]);
+  expect(await cluster.during(taker.errorOf({ type: "elapsed", name: "1 (next)" }))).toStartWith("503");
+  const ref = await taker.send("hello");
+  expect((await taker.exchange()).steps).toMatchObject([{ type: "elapsed" }]);
+  expect(await taker.queue.fates(ref)).toEqual(["ready"]);
 });
 
 test("a taker that has gone to sleep after a failed take is woken", async () => {
