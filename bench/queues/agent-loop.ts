@@ -17,7 +17,7 @@ import { makeTempDirectory, removeDirectory, ServerProcess } from "../lib/server
 import { ourServer, type Subject } from "../lib/subjects.ts";
 
 const HOUR_MS = 3_600_000;
-const POLL_MS = 5;
+const POLL_MS = 10;
 
 const { values } = parseArgs({
   options: {
@@ -56,7 +56,9 @@ async function measureBuild(label: string, subject: Subject, checkout: string): 
   const server = await ServerProcess.start(command, join(directory, "log"));
   try {
     for (const rounds of values.rounds.split(",")) {
-      rows.push([label, rounds, ...(await measureLoop(Client, command.endpoints.pico ?? "", Number(rounds)))]);
+      const row = [label, rounds, ...(await measureLoop(Client, command.endpoints.pico ?? "", Number(rounds)))];
+      console.error(row.join("  "));
+      rows.push(row);
     }
   } finally {
     await server.kill();
@@ -87,9 +89,8 @@ async function measureLoop(Client: typeof PicoClient, url: string, roundCount: n
   const stopping = new AbortController();
   const working = workerClient.queue(`agents-${roundCount}`).work(runAgent, { sleepAfterMs: 0, signal: stopping.signal });
   // A child ends only once its parent sleeps, so that each round has a wake on any machine.
-  let childCount = 0;
-  const runTool = async (): Promise<string> => {
-    await untilAsleep(++childCount);
+  const runTool = async (tool: QueueMessage): Promise<string> => {
+    await untilAsleep((tool.json() as { round: number }).round + 1);
     readBytesAtSleep = traffic.readBytes;
     return "found";
   };
