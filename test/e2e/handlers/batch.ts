@@ -10,12 +10,13 @@ import type { HandlerEvent } from "./events.ts";
 import { KILL_AFTER_MS_MAX } from "./generate.ts";
 import { History } from "./history.ts";
 import { JobDriver } from "./job-driver.ts";
-import type { Case } from "./program.ts";
+import { Mailbox } from "./mailbox.ts";
+import { type Case, QUEUE_BACKOFF_MAX_MS } from "./program.ts";
 import { startProxy } from "./proxy.ts";
 import { planRerun, rerunAsPlanned } from "./reruns.ts";
 import { startWorker } from "./workers.ts";
 
-const QUEUE_SETTINGS = { leaseMs: 3000, backoffMs: 0, attemptsMax: 100 };
+const QUEUE_SETTINGS = { leaseMs: 3000, backoffMs: 0, backoffMaxMs: QUEUE_BACKOFF_MAX_MS, attemptsMax: 100 };
 const SEND_INTERVAL_MS = 30;
 
 export interface Stage {
@@ -27,21 +28,23 @@ export interface Stage {
 export async function runBatch(stage: Stage, cases: Case[]): Promise<History[]> {
   const groups = Map.groupBy(
     cases,
-    ({ isBegunByRelease = false, isJoinedByRelease = false }) => `${isBegunByRelease} ${isJoinedByRelease}`,
+    ({ isBegunByRelease = false, isJoinedByRelease = false, messages }) =>
+      `${isBegunByRelease} ${isJoinedByRelease} ${messages === undefined}`,
   );
   const histories = await Promise.all(Array.from(groups.values(), (group) => runInOneQueue(stage, group)));
   return histories.flat();
 }
 
-/** The cases must ask for the same workers. */
+/** The cases must ask for the same workers, and all or none of them must have messages. */
 async function runInOneQueue(stage: Stage, cases: Case[]): Promise<History[]> {
-  const [{ isBegunByRelease, isJoinedByRelease }] = cases;
+  const [{ isBegunByRelease, isJoinedByRelease, messages }] = cases;
+  const ordered = messages !== undefined;
   using proxy = await startProxy(stage.nodeUrl, cases[0].seed);
   const queueName = `handlers-${crypto.randomUUID()}`;
   const client = new PicoClient({ url: stage.nodeUrl });
   const queue = client.queue(queueName);
   const childQueue = client.queue(`${queueName}-children`);
-  await Promise.all([queue.create(QUEUE_SETTINGS), childQueue.create(QUEUE_SETTINGS)]);
+  await Promise.all([queue.create({ ...QUEUE_SETTINGS, ordered }), childQueue.create(QUEUE_SETTINGS)]);
 
   /** The children of the latest job of each family, and by their parent's reference those of the jobs that have been rerun. */
   const families = new Map<string, Children>();
@@ -57,13 +60,17 @@ async function runInOneQueue(stage: Stage, cases: Case[]): Promise<History[]> {
     onError: () => {},
   });
 
-  const drivers = new Map<string, JobDriver>();
+  const listeners = new Map<string, (event: HandlerEvent) => void>();
   /** A job can start before its send has returned. */
   const earlyEvents: HandlerEvent[] = [];
   const onEvent = (event: HandlerEvent) => {
-    if (drivers.has(event.job)) drivers.get(event.job).onEvent(event);
+    if (listeners.has(event.job)) listeners.get(event.job)(event);
     else if (event.job) earlyEvents.push(event);
-    else if (event.type === "exit") for (const driver of drivers.values()) driver.onEvent(event);
+    else if (event.type === "exit") for (const listener of listeners.values()) listener(event);
+  };
+  const listen = (ref: string, listener: (event: HandlerEvent) => void) => {
+    listeners.set(ref, listener);
+    for (const event of earlyEvents) if (event.job === ref) listener(event);
   };
   const start = ({ isReleased = false, willBeKilled = false } = {}) => {
     const command = isReleased ? stage.releasedWorkerCommand : stage.workerCommand;
@@ -75,19 +82,24 @@ async function runInOneQueue(stage: Stage, cases: Case[]): Promise<History[]> {
     const children = new Children(childQueue, family, history, over.signal);
     families.set(family, children);
     await Promise.all([Bun.sleep(delayMs), children.sendOriginals()]);
-    const ref = await queue.send(tested.program, { output: true, headers: [{ name: "family", value: family }] });
-    return drive({ ref, sentRef: ref }, history, family);
+    const headers = [{ name: "family", value: family }];
+    const ref = await queue.send(tested.program, { output: true, headers, key: ordered ? family : undefined });
+    const mailbox = new Mailbox(queue, family, history, listen);
+    mailbox.sendPlanned();
+    await drive({ ref, sentRef: ref }, history, family, mailbox);
+    await mailbox.finish();
+    return history;
   };
-  const drive = async ({ ref, sentRef }, history: History, family: string): Promise<History> => {
+  const drive = async ({ ref, sentRef }, history: History, family: string, mailbox: Mailbox): Promise<History> => {
     const children = families.get(family);
-    const driver = new JobDriver(queue, { ref, sentRef }, history, children);
-    drivers.set(ref, driver);
-    for (const event of earlyEvents) if (event.job === ref) driver.onEvent(event);
+    const driver = new JobDriver(queue, { ref, sentRef }, history, children, mailbox);
+    listen(ref, (event) => driver.onEvent(event));
     await driver.drive();
     if (!history.hasDied) return history;
     const plan = await planRerun(`${stage.nodeUrl}/_sys/queues/${queueName}/messages/${ref}`, history, children);
     families.set(ref, children).set(family, new Children(childQueue, family, plan.history, over.signal));
-    history.replacement = await drive({ ref: await rerunAsPlanned(queue.job(sentRef), history, plan), sentRef }, plan.history, family);
+    const newRef = await rerunAsPlanned(queue.job(sentRef), history, plan);
+    history.replacement = await drive({ ref: newRef, sentRef }, plan.history, family, mailbox);
     return history;
   };
 

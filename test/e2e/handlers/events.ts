@@ -10,7 +10,7 @@
  * | `effect`  | a step's function is about to return                     | `name`                                |
  * | `result`  | a leaf has returned                                      | `name`, and `value` or null           |
  * | `failure` | a step has thrown a `StepError`                          | `name`, and the failure as `value`    |
- * | `error`   | a leaf has thrown anything else, other than by the       | `name`, `isSleep`, `text`             |
+ * | `error`   | a leaf has thrown anything else, other than by the       | `name`, `isSleep`, `sleepMs`, `text`  |
  * |           | program's cancel, or the worker has left the handler     |                                       |
  * | `caught`  | a `catch` runs                                           | `name`, `text`, `value` as in         |
  * |           |                                                          | `failure` or else null, and `step`    |
@@ -49,6 +49,8 @@ export interface HandlerEvent {
   readonly attempt?: number;
   readonly step?: string;
   readonly isSleep?: boolean;
+  /** For how long the worker puts the job to sleep. */
+  readonly sleepMs?: number;
   readonly text?: string;
   /**
    * On `begin`, if the worker cannot promise law 4. With `head start`, the winner's thread gets its result some milliseconds before the

@@ -12,6 +12,8 @@ import {
   isCall,
   LAST_STEP,
   type Leaf,
+  type Message,
+  messageOf,
   type Race,
   type Rerun,
   type Step,
@@ -22,6 +24,7 @@ const GROUP_DEPTH_MAX = 2;
 const LONG_STEP_MS = 9000;
 /** No job gets that many. */
 const RESULTS_MAX = 10_000;
+const MESSAGES_SEED_OFFSET = 1_000_000;
 export const KILL_AFTER_MS_MAX = 3000;
 
 interface Place {
@@ -38,11 +41,13 @@ export interface Shares {
   readonly failures: number;
   /** That a suitable job is rerun. */
   readonly reruns: number;
+  /** That the program takes messages. */
+  readonly messages: number;
 }
 
 export function generateCase(seed: number, shares: Shares): Case {
   const generator = new Generator(seed, shares.calls);
-  return generator.addReruns(generator.generate(shares.failures), shares.reruns);
+  return generator.addReruns(generator.generate(shares), shares.reruns);
 }
 
 class Generator {
@@ -62,9 +67,11 @@ class Generator {
     this.#mayCall = this.#chance(callShare);
   }
 
-  generate(failureShare: number): Case {
-    const { program, ...fate } = this.#chance(failureShare) ? this.#order() : { program: this.#program() };
-    const kill = this.#chance(0.4) && { killAfterMs: this.#between(50, KILL_AFTER_MS_MAX), isBegunByRelease: this.#chance(0.4) };
+  generate(shares: Shares): Case {
+    const { program, ...fate } = this.#programAndFate(shares);
+    // The floor release has no `next`.
+    const releaseShare = fate.messages === undefined ? 0.4 : 0;
+    const kill = this.#chance(0.4) && { killAfterMs: this.#between(50, KILL_AFTER_MS_MAX), isBegunByRelease: this.#chance(releaseShare) };
     const release = this.#chance(0.2) && { releaseAfterMs: this.#between(20, 1500) };
     const tested = { seed: this.seed, program, ...fate, ...kill, ...release };
     if (!flatten(program).some(isCall)) return tested;
@@ -88,10 +95,49 @@ class Generator {
     return { ...tested, program, reruns: Array.from({ length: this.#chance(0.25) ? 2 : 1 }, drawRerun) };
   }
 
+  #programAndFate(shares: Shares): Omit<Case, "seed"> {
+    // This draw has its own source, so that the share of messages changes no other program.
+    if (new SeededRandom(this.seed + MESSAGES_SEED_OFFSET).fraction() < shares.messages) return this.#conversation();
+    return this.#chance(shares.failures) ? this.#order() : { program: this.#program() };
+  }
+
   #program(): Block {
     if (this.seed % 2 === 0) return this.#replayedRace();
     if (this.seed % 20 === 3) return this.#abandonedStep(this.seed % 40 === 3 ? "cancel" : "timeout");
     return this.seed % 20 === 1 ? this.#stoppedStep() : this.#block({ depth: 0, mayFail: true });
+  }
+
+  /** Each turn does some work, and then waits for a message. In some, a step fails, so that the job dies and is redriven. */
+  #conversation(): Omit<Case, "seed"> {
+    const messages = Array.from({ length: this.#between(1, 5) }, () => this.#message());
+    // A message that cannot be taken holds up the others, so only a timeout ends the wait.
+    const timeoutsMs = messages.some(({ program }) => program === null) ? [0, 100, 600] : [0, 100, 600, HOUR_MS, HOUR_MS];
+    const turnCount = this.#between(2, 4);
+    const failingTurn = this.#chance(0.25) ? this.#between(1, turnCount - 1) : undefined;
+    this.#longStepsLeft = 0;
+    const turns = Array.from({ length: turnCount }, (_, turn): Block => {
+      const work = turn === failingTurn ? [this.#failingStep()] : this.#workOfTurn();
+      return [...work, this.#next(timeoutsMs)];
+    });
+    return { program: [...turns.flat(), this.#plainStep("step")], messages, mayDie: failingTurn !== undefined };
+  }
+
+  /** It has no race, because the loser would still be open at the `next`. */
+  #workOfTurn(): Block {
+    const leaves = Array.from({ length: this.#between(0, 2) }, () => this.#leaf({ depth: GROUP_DEPTH_MAX, mayFail: false }));
+    return leaves.length === 2 && this.#chance(0.3) ? [{ op: "all", branches: leaves.map((leaf) => [leaf]) }] : leaves;
+  }
+
+  /** If it runs by itself, it may take the message after it. */
+  #message(): Message {
+    const message = messageOf(this.#name("message"), this.#chance(0.3) ? [this.#next([0, 300])] : []);
+    const afterMs = this.#random.pick([0, 0, this.#between(0, 200), this.#between(0, 800)]);
+    const delayMs = this.#chance(0.15) ? this.#between(50, 600) : undefined;
+    return { ...message, afterMs, delayMs, program: this.#chance(0.05) ? null : message.program };
+  }
+
+  #next(timeoutsMs: number[]): Leaf {
+    return { op: "next", name: this.#name("next"), ms: this.#random.pick(timeoutsMs) };
   }
 
   /** An order is charged, and its shipment fails. The sleep at the end causes a replay. */

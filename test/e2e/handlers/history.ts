@@ -1,6 +1,7 @@
 /** What has happened to the job of one case. */
+import type { JobStatus } from "../../../src/client/index.ts";
 import type { HandlerEvent } from "./events.ts";
-import { type Case, type Child, flatten, type Instruction, isCall, isRecorded } from "./program.ts";
+import { type Case, type Child, flatten, type Instruction, isCall, isRecorded, type Message } from "./program.ts";
 
 /** The worker allows a handler 250 ms of its own work, and 5 s of reports. */
 const PAUSE_MS_MAX = 220;
@@ -24,6 +25,24 @@ export interface ChildHistory extends Child {
   mayEnd: boolean;
   /** When the test saw that it had met its fate. */
   endedAtMs?: number;
+}
+
+export interface MessageHistory extends Message {
+  readonly ref: string;
+  readonly acceptedAtMs: number;
+  /** It has no events unless the message has run by itself. */
+  readonly ownRun: History;
+  /** Its latest lookup. */
+  status?: JobStatus;
+  /** The last reason that a lookup has given why it is not taken. */
+  notTaken?: string;
+}
+
+/** A stored `retry` record. */
+export interface Retry {
+  readonly name: string;
+  readonly attempt: number;
+  readonly ms: number;
 }
 
 /** A death that the program has caused. */
@@ -51,6 +70,10 @@ export class History {
   readonly events: HandlerEvent[] = [];
   readonly signals = new Map<string, Signal>();
   readonly children: readonly ChildHistory[];
+  /** In the order of their sends. Only the first job of a key has them. */
+  readonly messages: MessageHistory[] = [];
+  /** Those that the test has read before the job's end, by their positions among the records. */
+  readonly retries = new Map<number, Retry>();
   /** The broken laws that only the server's responses show. */
   readonly violations: Violation[] = [];
   /** The delivery in which the job has succeeded. */
@@ -183,7 +206,12 @@ export class History {
     const ends = this.children.flatMap(({ name, fate, endedAtMs }) => (endedAtMs ? [{ atMs: endedAtMs, name, text: fate }] : []));
     const cancels = this.cancelledAtMs === null ? [] : [{ type: "cancel", atMs: this.cancelledAtMs }];
     const deaths = this.deaths.map(({ atMs, failedStep, attempts }) => ({ type: "dead", atMs, name: failedStep, attempt: attempts }));
-    const events = [...this.events, ...signals, ...ends, ...cancels, ...deaths].sort((left, right) => left.atMs - right.atMs);
+    const messages = this.messages.flatMap(({ name, ref, acceptedAtMs, status, notTaken, ownRun }) => [
+      { type: "sent", atMs: acceptedAtMs, name, value: ref, text: notTaken },
+      ...ownRun.events,
+      ...(status?.endedAtMs === undefined ? [] : [{ type: status.outcome, atMs: status.endedAtMs, name, text: status.takenBy }]),
+    ]);
+    const events = [...this.events, ...messages, ...signals, ...ends, ...cancels, ...deaths].sort((left, right) => left.atMs - right.atMs);
     const lines = events.map(({ atMs, delivery, isReleased, type, name, attempt, value, text }) => {
       const words = [
         `${atMs - events[0].atMs} ms`.padStart(10),

@@ -68,7 +68,8 @@ class Delivery:
             if is_step_error(error):
                 self.print("failure", name=name, value=describe_failure(error))
             else:
-                self.print("error", name=name, isSleep=isinstance(error, Snooze), text=str(error))
+                sleep_ms = error.delay * 1000 if isinstance(error, Snooze) else None
+                self.print("error", name=name, isSleep=sleep_ms is not None, sleepMs=sleep_ms, text=str(error))
             raise
 
     def print_caught(self, name, error):
@@ -107,7 +108,7 @@ class ThreadDelivery(Delivery):
 
     def handle(self):
         with self.handling(ordering="head start"):
-            self.run_block(self.job.json())
+            self.run_block(self.job.json() or [])
             # A future hides its error until it is read, and no worker can tell whether it has been. So a thread is awaited at the end.
             if self.forgotten is not None:
                 self.forgotten.result()
@@ -178,6 +179,8 @@ class ThreadDelivery(Delivery):
                 return self.job.sleep(leaf["name"], leaf["ms"] / 1000)
             case "wait":
                 return self.job.wait_for(leaf["name"], leaf["ms"] / 1000)
+            case "next":
+                return name_of_message(self.job.next(leaf["name"], leaf["ms"] / 1000))
             case "call" | "callEach":
                 return self.call_children(leaf)
             case "report":
@@ -215,7 +218,7 @@ class AsyncDelivery(Delivery):
 
     async def handle(self):
         with self.handling():
-            await self.run_block(self.job.json())
+            await self.run_block(self.job.json() or [])
         return self.receipt
 
     async def run_block(self, block):
@@ -284,6 +287,8 @@ class AsyncDelivery(Delivery):
                 return self.job.sleep_async(leaf["name"], leaf["ms"] / 1000)
             case "wait":
                 return self.job.wait_for_async(leaf["name"], leaf["ms"] / 1000)
+            case "next":
+                return self.take_message(leaf)
             case "call" | "callEach":
                 return self.call_children(leaf)
             case "report":
@@ -291,6 +296,9 @@ class AsyncDelivery(Delivery):
             case "pause":
                 return asyncio.sleep(leaf["ms"] / 1000)
         raise ValueError(f"unknown instruction {leaf!r}")
+
+    async def take_message(self, leaf):
+        return name_of_message(await self.job.next_async(leaf["name"], leaf["ms"] / 1000))
 
     async def call_children(self, call):
         jobs = [self.job_of(child) for child in call["children"]]
@@ -336,6 +344,10 @@ def is_step_error(error):
 
 def describe_failure(error):
     return f"{error.attempts} attempts, {error}"
+
+
+def name_of_message(program):
+    return None if program is None else program[0]["name"]
 
 
 def describe_end(end):

@@ -96,7 +96,7 @@ async function runLeaf(message, leaf: Leaf, signal?: AbortSignal): Promise<void>
   } catch (error) {
     messagesByError.set(error, message);
     if (describeFailure(error) !== null) print(message, "failure", { name, value: describeFailure(error) });
-    else print(message, "error", { name, isSleep: error instanceof SnoozeError, text: error.message });
+    else print(message, "error", { name, isSleep: error instanceof SnoozeError, sleepMs: error.delayMs, text: error.message });
     throw error;
   }
 }
@@ -110,6 +110,8 @@ function callLeaf(message, leaf: Leaf, signal?: AbortSignal): Promise<unknown> {
       return message.sleep(leaf.name, leaf.ms);
     case "wait":
       return message.waitFor(leaf.name, leaf.ms);
+    case "next":
+      return takeMessage(message, leaf);
     case "call":
     case "callEach":
       return callChildren(message, leaf);
@@ -118,6 +120,11 @@ function callLeaf(message, leaf: Leaf, signal?: AbortSignal): Promise<unknown> {
     case "pause":
       return pause(leaf.ms);
   }
+}
+
+async function takeMessage(message, { name, ms }): Promise<string | undefined> {
+  const program = await message.next(name, ms);
+  return program?.[0].name;
 }
 
 async function callChildren(message, { op, name, children }: Call): Promise<string> {
@@ -174,10 +181,10 @@ async function handle(message): Promise<string> {
   message.defer(end);
   message.signal.addEventListener("abort", () => {
     const { reason } = message.signal;
-    if (!hasEnded) print(message, "error", { isSleep: reason instanceof SnoozeError, text: reason.message });
+    if (!hasEnded) print(message, "error", { isSleep: reason instanceof SnoozeError, sleepMs: reason.delayMs, text: reason.message });
   });
   try {
-    await runBlock(message, message.json());
+    await runBlock(message, message.json() ?? []);
     return message.receipt;
   } finally {
     end();

@@ -4,6 +4,7 @@ import { LEASE_EXPIRED } from "../../../src/services/queues/state/entries/entrie
 import type { Children } from "./children.ts";
 import type { HandlerEvent } from "./events.ts";
 import { beforeFirstError, type History, ofType } from "./history.ts";
+import type { Mailbox } from "./mailbox.ts";
 import { type Call, flatten, HOUR_MS, isCall, LAST_STEP, type Wait } from "./program.ts";
 
 const LOOKUP_INTERVAL_MS = 400;
@@ -34,6 +35,7 @@ export class JobDriver {
     { ref, sentRef }: { readonly ref: string; readonly sentRef: string },
     private readonly history: History,
     private readonly children: Children,
+    private readonly mailbox: Mailbox,
   ) {
     this.#ref = ref;
     this.#job = queue.job(ref);
@@ -49,6 +51,7 @@ export class JobDriver {
     for (const name of history.lostNames([event])) if (history.instructions.get(name)?.signal === "lost") this.#signal(name);
     this.children.onEvent(event);
     if (event.type === "caught" && event.step !== undefined) this.#requests.push(this.#checkStored(event));
+    if (event.type === "run" && event.attempt > 1) this.#requests.push(this.#readRetries());
     const { cancelAfterMs } = history.case;
     if (cancelAfterMs !== undefined && isCall(history.instructions.get(event.name))) setTimeout(() => this.#cancel(), cancelAfterMs);
     const diesAfterResults = history.case.reruns?.[0]?.diesAfterResults;
@@ -102,7 +105,8 @@ export class JobDriver {
     const { history } = this;
     history.deaths.push({ failedStep, attempts, hasExpired: error === LEASE_EXPIRED, atMs: Date.now() });
     this.#silentLookups = 0;
-    if (history.deaths.length <= REDRIVES_MAX) {
+    // It fails once more in a worker that runs beside that one.
+    if (history.deaths.length <= REDRIVES_MAX + (history.case.isJoinedByRelease ? 1 : 0)) {
       await this.#job.retry();
       return;
     }
@@ -123,12 +127,22 @@ export class JobDriver {
     if (!isStored && !this.#isRejected) this.history.violations.push({ law: 17, text: `${name} ran, but ${step} has no stored failure` });
   }
 
+  async #readRetries(): Promise<void> {
+    const records = await this.#job.steps();
+    // After a rerun, the reference leads to the new job's records.
+    if (this.#isRejected) return;
+    for (const [position, { type, name, value, ms }] of records.entries()) {
+      if (type === "retry") this.history.retries.set(position, { name, attempt: value.attempt, ms });
+    }
+  }
+
   /** Answers only a wait or a call that matters. Any other answer would rescue a job that sleeps for a wait that has lost. */
   async #wake(status: JobStatus): Promise<void> {
     const { history } = this;
     const records = await this.#job.steps();
     if (this.#silentLookups === 0) return;
     const events = beforeFirstError(history.deliveries.at(-1));
+    if (history.openLeavesThatMatter(events).some(({ op }) => op === "next")) return this.#answerNext();
     const needed = history.openLeavesThatMatter(events).filter((leaf) => leaf.op === "wait" || isCall(leaf));
     const answered = needed.filter(({ name }) => history.isAnswered(name));
     if (needed.length > 0 && answered.length === 0) {
@@ -141,6 +155,13 @@ export class JobDriver {
     else if (needed.length > 0) this.#giveUp(9, "the job sleeps although it has a signal");
     else if (history.hasHeldStep(events)) this.#isOver = true;
     else this.#giveUp(9, `the job sleeps for ${status.wait?.name ?? status.call}, which does not matter`);
+  }
+
+  async #answerNext(): Promise<void> {
+    const text = "the job sleeps although a message waits for it";
+    if (!(await this.mailbox.sendUnlessOneWaits())) this.#silentLookups = 0;
+    else if (this.#silentLookups > UPKEEP_LOOKUPS) this.#giveUp(28, text);
+    else if (this.#silentLookups > LATE_LOOKUPS) this.history.violations.push({ law: 6, text });
   }
 
   #checkShownWait({ wait, waits }: JobStatus, records, lost: Set<string>, needed: string[]): void {

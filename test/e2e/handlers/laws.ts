@@ -1,17 +1,19 @@
 /** The laws that every handler can rely on. `job-driver.ts` checks those that need a lookup of the job or its children. */
+import { lateRetries, sleepsBeyondBackoffs, wrongStoredBackoffs } from "./backoff-laws.ts";
 import type { HandlerEvent } from "./events.ts";
 import { changedCatches, forgottenFailures, undoneSteps, wrongAttempts, wrongCatches, wrongDeadLetters } from "./failure-laws.ts";
 import { beforeFirstError, type History, ofType, type Violation } from "./history.ts";
+import { lostOrRepeatedMessages, reorderedMessages, wrongTimeouts } from "./message-laws.ts";
 import { type Child, isCall, isRecorded } from "./program.ts";
 import { changedKeptWinners, ignoredBody, repeatedKeptSteps, usedLaterValues } from "./reruns.ts";
 
 export const LAWS = {
   1: "The process never exits.",
   2: "A stored step never runs again.",
-  3: "A step, a wait or a call has one value in all deliveries. An accepted signal is that value.",
+  3: "A step, a wait, a next or a call has one value in all deliveries. An accepted signal is that value.",
   4: "A race has one winner, and its two sequels never both have an effect.",
   5: "No step or child starts that is called after its delivery has halted, as for a sleep.",
-  6: "An accepted signal, or the end of a call's last child, is seen within 5 s, even while a step runs.",
+  6: "An accepted signal, a message, the end of a call's last child or that of a backoff is acted on within 5 s, even while a step runs.",
   7: "The job never sleeps while a branch that matters is in a pause or a report.",
   8: "A wait that has lost is not shown instead of a later one that matters.",
   9: "The job ends if only the waits that matter are answered, and not in a delivery that went to sleep.",
@@ -25,11 +27,14 @@ export const LAWS = {
   17: "A catch runs only for a stored failure.",
   18: "A catch that has run also runs in every later delivery, for the same failure, unless a redrive has undone that.",
   19: "No order is both shipped and refunded.",
-  20: "A step keeps to its attempts and its backoff.",
+  20: "A step keeps to its attempts and its backoff. Only one that may have lost a race waits longer.",
   21: "A job does not succeed while a step that nothing awaits has not.",
   22: "A dead letter names the innermost failed step, and has its attempts. A redrive repeats that step, unless it was compensated.",
   24: "No child starts while its parent is dead.",
   25: "A rerun from a failure needs force if it keeps an earlier step and forgets a later one.",
+  26: "Each job of a key is taken once or runs once, through any crash, redrive or rerun.",
+  27: "The jobs of a key are taken or run in the order of their sends.",
+  28: "A next does not time out, and its job does not sleep on, while a message waits that it could take.",
 };
 
 const ANSWER_DELAY_MS_MAX = 5000;
@@ -42,23 +47,27 @@ export function judge(history: History): Violation[] {
     3: changedValues(history),
     4: changedWinners(history),
     5: [...inEachDelivery(stepsAfterHalt), ...childrenAfterHalt(history)],
-    6: inEachDelivery(lateAnswers),
+    6: [...inEachDelivery(lateAnswers), ...inEachDelivery(lateRetries)],
     7: inEachDelivery(interruptedWork),
     9: inEachDelivery(successDespiteSleep),
     11: [...inEachDelivery(wrongEnds), ...repeatedChildren(history)],
     17: wrongCatches(history),
     18: changedCatches(history),
     19: undoneSteps(history),
-    20: wrongAttempts(history),
+    20: [...wrongAttempts(history), ...wrongStoredBackoffs(history), ...inEachDelivery(sleepsBeyondBackoffs)],
     21: forgottenFailures(history),
     22: wrongDeadLetters(history),
+    26: lostOrRepeatedMessages(history),
+    27: reorderedMessages(history),
+    28: wrongTimeouts(history),
   };
   if (history.rerun !== null) {
     textsByLaw[4].push(...changedKeptWinners(history));
     Object.assign(textsByLaw, { 14: repeatedKeptSteps(history), 15: usedLaterValues(history), 16: ignoredBody(history) });
   }
   const found = Object.entries(textsByLaw).flatMap(([law, texts]) => texts.map((text) => ({ law: Number(law), text })));
-  return [...found, ...history.violations, ...(history.replacement === null ? [] : judge(history.replacement))];
+  const laterJobs = [...(history.replacement === null ? [] : [history.replacement]), ...history.messages.map(({ ownRun }) => ownRun)];
+  return [...found, ...history.violations, ...laterJobs.flatMap(judge)];
 }
 
 function repeatedSteps(events: HandlerEvent[], history: History): string[] {

@@ -8,6 +8,8 @@ export type Leaf =
   | { readonly op: "sleep"; readonly name: string; readonly ms: number }
   | Wait
   | Call
+  /** Its value is the name of the message that it takes. No other leaf is open beside it. */
+  | { readonly op: "next"; readonly name: string; readonly ms: number }
   /** Awaits a report, whose value is `SLOW_REPORT` if it is slow. */
   | { readonly op: "report"; readonly name: string; readonly isSlow: boolean }
   /** The handler's own work, which the client cannot see. */
@@ -118,6 +120,17 @@ export interface Case {
   readonly cancelAfterMs?: number;
   /** The job dies and is rerun, and so is its replacement if there are two. The program then ends with `LAST_STEP`. */
   readonly reruns?: readonly Rerun[];
+  /** The job has a key in an ordered queue, and these are sent to that key after it. The test adds one whenever the job cannot go on. */
+  readonly messages?: readonly Message[];
+}
+
+export interface Message {
+  readonly name: string;
+  /** The time from the send before it. */
+  readonly afterMs: number;
+  readonly delayMs?: number;
+  /** Its body, which runs if nothing takes it, and begins with a step of its name. Null cannot be taken. */
+  readonly program: Block | null;
 }
 
 export interface Rerun {
@@ -132,8 +145,14 @@ export interface Rerun {
 export const LAST_STEP: Step = { op: "step", name: "last step", ms: 700 };
 
 export const HOUR_MS = 3_600_000;
+/** It is below most backoffs of steps, which must double beyond it. */
+export const QUEUE_BACKOFF_MAX_MS = 100;
 /** The proxy delays a request that contains this text. */
 export const SLOW_REPORT = "a slow report";
+
+export function messageOf(name: string, rest: Block = []): Message {
+  return { name, afterMs: 0, program: [{ op: "step", name, ms: 0 }, ...rest] };
+}
 
 export function blocksOf(instruction: Instruction): readonly Block[] {
   switch (instruction.op) {
@@ -161,7 +180,7 @@ export function flatten(block: Block): Instruction[] {
 
 /** Whether the job's records show when this instruction has ended. */
 export function isRecorded(instruction: Instruction | undefined): boolean {
-  return instruction?.op === "step" || instruction?.op === "sleep" || instruction?.op === "wait" || isCall(instruction);
+  return ["step", "sleep", "wait", "next"].includes(instruction?.op) || isCall(instruction);
 }
 
 export function isCall(instruction: Instruction | undefined): instruction is Call {

@@ -1,5 +1,6 @@
 /** Prepares the rerun of a job that the driver has rejected, and checks what the new job's handler sees of the old one. */
 import { isStreamError, type PicoJob } from "../../../src/client/index.ts";
+import { NEXT_SUFFIX } from "../../../src/wire/jobs.ts";
 import { isOfCall, keptRecords, listedNames, nameOf, needsForce, openCalls } from "../../services/queues/model/reruns/rules.ts";
 import type { Children } from "./children.ts";
 import { beforeFirstError, History, ofType } from "./history.ts";
@@ -33,9 +34,10 @@ export async function planRerun(jobUrl: string, dead: History, children: Childre
   const isEdited = edits && from !== undefined;
   const value: Block | undefined = isEdited ? [...program, { op: "step", name: `added step ${program.length}`, ms: 0 }] : undefined;
   const history = new History({ seed, program: value ?? program, reruns: laterReruns }, { of: dead, from, kept, atMs: Date.now() });
-  for (const { name } of kept.filter(({ type }) => type === "signal")) history.signals.set(name, dead.signals.get(name));
+  for (const { name } of kept.filter(({ type, took }) => type === "signal" && took === undefined))
+    history.signals.set(name, dead.signals.get(name));
   for (const child of history.children) child.mayEnd = isKept(history, child.call);
-  return { from, value, history, needsForce: needsForce(records, from) };
+  return { from, value, history, needsForce: hasTimeoutBeforeMessage(records) ? "open" : needsForce(records, from) };
 }
 
 /** Reruns the job, and returns the new reference. It uses `force` only after a refusal. */
@@ -49,6 +51,12 @@ export async function rerunAsPlanned(job: PicoJob, dead: History, { from, value,
     if (needsForce === "no") dead.violations.push({ law: 25, text: `the rerun from ${from} was refused: ${error.message}` });
     return job.rerun({ from, value, force: true });
   }
+}
+
+/** Every rerun keeps the timeout of such a `next`, so that it is no failure which the rerun could forget. */
+function hasTimeoutBeforeMessage(records): boolean {
+  const lastMessageAt = records.findLastIndex(({ took }) => took !== undefined);
+  return records.some(({ type, name }, at) => type === "elapsed" && name.endsWith(NEXT_SUFFIX) && at < lastMessageAt);
 }
 
 /** The old worker may still be sending the children of such a call. Whether it stores them before the rerun is a matter of chance. */

@@ -2,11 +2,12 @@
  * Generates handlers, runs them in real workers against a real node, and checks the laws in `laws.ts`.
  *
  *   bun test/e2e/handlers/run.ts [--runtime NAME]... [--seeds 200] [--from 1] [--batch 200] [--shrink]
- *                                [--calls 0.35] [--failures 0.3] [--reruns 0.3] [--client CHECKOUT]
+ *                                [--calls 0.35] [--failures 0.3] [--reruns 0.3] [--messages 0.2] [--client CHECKOUT]
  *
  * `workers.ts` lists the runtimes. `--batch` is the number of programs that run at once in each. `--client` uses the
  * clients of another checkout. `--calls` is the share of the programs that may call child jobs,
- * `--failures` that of those which are built around a failing step, and `--reruns` that of the suitable jobs that die and are rerun.
+ * `--failures` that of those which are built around a failing step, `--reruns` that of the suitable jobs that die and are rerun,
+ * and `--messages` that of the programs that take messages with `next`.
  */
 import { parseArgs } from "node:util";
 import { ServeProcess } from "../../client/serve-process.ts";
@@ -37,11 +38,17 @@ const { values: flags } = parseArgs({
     calls: { type: "string", default: "0.35" },
     failures: { type: "string", default: "0.3" },
     reruns: { type: "string", default: "0.3" },
+    messages: { type: "string", default: "0.2" },
     shrink: { type: "boolean", default: false },
     client: { type: "string", default: THIS_CHECKOUT },
   },
 });
-const shares = { calls: Number(flags.calls), failures: Number(flags.failures), reruns: Number(flags.reruns) };
+const shares = {
+  calls: Number(flags.calls),
+  failures: Number(flags.failures),
+  reruns: Number(flags.reruns),
+  messages: Number(flags.messages),
+};
 
 process.exit(await main());
 
@@ -105,7 +112,7 @@ async function printFailures(runtime: string, stage: Stage, failures: History[])
     console.log(`seeds: ${broken.map((history) => history.case.seed).join(" ")}`);
     console.log(`${violationOf(example).text}\n${example}`);
     console.log(
-      `to repeat: bun test/e2e/handlers/run.ts --runtime ${runtime} --from ${example.case.seed} --seeds 1 --calls ${shares.calls} --failures ${shares.failures} --reruns ${shares.reruns} --shrink`,
+      `to repeat: bun test/e2e/handlers/run.ts --runtime ${runtime} --from ${example.case.seed} --seeds 1 --calls ${shares.calls} --failures ${shares.failures} --reruns ${shares.reruns} --messages ${shares.messages} --shrink`,
     );
   }
 }

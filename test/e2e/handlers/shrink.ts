@@ -23,6 +23,8 @@ function smallerCases(original: Case): Case[] {
   if (original.releaseAfterMs !== undefined) cases.push({ ...original, releaseAfterMs: undefined });
   if (original.cancelAfterMs !== undefined) cases.push({ ...original, cancelAfterMs: undefined });
   if (original.reruns?.length > 0) cases.push({ ...original, reruns: original.reruns.slice(0, -1) });
+  const { messages = [] } = original;
+  for (const index of messages.keys()) cases.push({ ...original, messages: messages.toSpliced(index, 1) });
   return cases;
 }
 
