@@ -38,6 +38,7 @@ export class SourceFollower {
     const { intake } = this.deps;
     const dueInMs = this.#followWithCursor(nowMs);
     if (this.context.state.entries.takers.count === 0) return dueInMs;
+    this.early.listen();
     return Math.min(dueInMs, intake.messages.react(this.#wantsJobs && intake.stall === null));
   }
 

@@ -15,6 +15,8 @@
  * changes are durable (`coordinator/coordinator.ts`). So does whatever the queue appends to other streams, or trims from them. Two counts
  * are given without such a write, and use `whenDurable` and `sizes` instead.
  *
+ * Behind a backlog, the append goes to the scan for messages instead (`message-finder.ts`). An entry that it makes is such a change too.
+ *
  * Meanwhile the cursor is beyond the source's durable tail. `ClusterStreams` hides that: a read of such records waits until they are durable.
  */
 
@@ -73,13 +75,17 @@ export class EarlyIntake {
   }
 
   readonly #onOffer = (offer: OfferedAppend): void => {
-    if (this.isAwaited()) this.context.inBackground(Promise.try(() => this.#ingest(offer)));
+    const { state, inBackground } = this.context;
+    if (this.isAwaited() || state.entries.takers.count > 0) inBackground(Promise.try(() => this.#ingest(offer)));
   };
 
   #ingest({ streamId, from, end, take }: OfferedAppend): void {
-    if (!this.intake.mayIngestAhead({ streamId, from })) return;
+    const { messages } = this.intake;
+    const isAtCursor = this.isAwaited() && this.intake.mayIngestAhead({ streamId, from });
+    if (!isAtCursor && !messages.mayScanAhead({ streamId, from })) return;
     this.#latest = { streamId, end, sizesBefore: this.#currentSizes };
-    this.intake.ingestAhead({ streamId, from }, take());
+    if (isAtCursor) this.intake.ingestAhead({ streamId, from }, take());
+    else messages.scanAhead({ streamId, from }, take());
     this.context.react();
   }
 }

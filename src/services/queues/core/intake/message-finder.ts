@@ -138,6 +138,22 @@ export class MessageFinder {
     return isRescanNeeded && this.#running === null ? this.#rescanAtMs - nowMs : NEVER;
   }
 
+  /** Whether the part's records are the next for a scan that is ahead of the cursor, and no pass is in progress. */
+  mayScanAhead({ streamId, from }: ReadPart): boolean {
+    if (this.#running !== null || this.context.state.hasUndecidedLosses || !this.index.isAhead) return false;
+    return this.positions.some((part) => part.streamId === streamId && part.from === from) && !this.source.isSourcePaused;
+  }
+
+  /** Scans consecutive records that are not durable yet (`early-intake.ts`). Call it only if `mayScanAhead`. */
+  scanAhead({ streamId, from }: ReadPart, records: readonly StoredRecord[]): void {
+    const messages = records.filter((record) => this.#findTakerOf(record) !== null);
+    // Such messages need a read before they can be ingested, so they are left to a pass.
+    if (messages.some(mayBeDuplicate) || this.context.idReview.isNeeded(messages)) return;
+    this.context.records.noteSizes(messages);
+    for (const record of messages) this.#ingestIfAwaited(streamId, record);
+    this.index.add(streamId, records, from + records.length);
+  }
+
   /** Forgets what is of no more use. */
   keepUp(): void {
     this.index.prune();
@@ -280,10 +296,14 @@ export class MessageFinder {
     for (const record of records) {
       if (this.#findTakerOf(record) === null) continue;
       await this.#reviewIds(streamId, record);
-      const taker = this.#findTakerOf(record);
-      if (taker !== null) this.#ingest(taker, streamId, record);
+      this.#ingestIfAwaited(streamId, record);
     }
     this.index.add(streamId, records, next);
+  }
+
+  #ingestIfAwaited(streamId: number, record: StoredRecord): void {
+    const taker = this.#findTakerOf(record);
+    if (taker !== null) this.#ingest(taker, streamId, record);
   }
 
   /** Returns the taker whose message the record is, provided that the scan has just reached the record. */
@@ -295,7 +315,7 @@ export class MessageFinder {
   /** Does what the cursor would have done before it reached the record. An unread job of another key may have the same id. */
   async #reviewIds(streamId: number, record: StoredRecord): Promise<void> {
     const { state, idReview } = this.context;
-    if (jobIdOf(record) !== null || uniqueNameOf(record) !== null) {
+    if (mayBeDuplicate(record)) {
       const { offset, timestampMs } = record;
       await this.source.duplicates.dropIfDuplicate({ segmentId: state.segmentIdOf(streamId) ?? 0, offset, timestampMs });
     }
@@ -322,4 +342,8 @@ export class MessageFinder {
     const cursor = cursors.get(streamId);
     return cursor !== undefined && offset >= cursor.position && overrides.of(streamId)?.get(offset) !== "skip";
   }
+}
+
+function mayBeDuplicate(record: StoredRecord): boolean {
+  return jobIdOf(record) !== null || uniqueNameOf(record) !== null;
 }

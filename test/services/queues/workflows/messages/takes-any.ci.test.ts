@@ -1,7 +1,7 @@
 /** A wait with `takesAny` gets its message as it would get a signal, without an offer. */
 import { expect, test } from "bun:test";
 import { HOUR_MS, PayloadCluster } from "../../../payloads/payload-cluster.ts";
-import { TakerRequests } from "../../core/intake/taker-requests.ts";
+import { BACKLOG, TakerRequests } from "../../core/intake/taker-requests.ts";
 
 async function waitingJob(cluster: PayloadCluster) {
   const queue = await TakerRequests.create(cluster);
@@ -19,6 +19,30 @@ test("a listening job gets the message as a record, and the next one stays", asy
   expect(response.steps.map(JSON.parse)).toMatchObject([{ type: "signal", value: 1, took: refs[0] }]);
   expect(response.offer).toBeUndefined();
   expect(await (await queue.restart()).fates(...refs)).toEqual(["taken", "ready"]);
+});
+
+test.each([0, BACKLOG])("behind %d jobs, a message and its take share one write, before which nothing is shown", async (count) => {
+  await using cluster = new PayloadCluster();
+  const { queue, taker } = await waitingJob(cluster);
+  await queue.flood(count);
+  // The first take reads the taker's key.
+  await queue.message(1);
+  await queue.pause();
+  await taker.exchange();
+  await taker.beginWait(HOUR_MS, { takesAny: true });
+  let response = null;
+  void taker.listen(10_000).then((news) => (response = news));
+  await queue.pause();
+  const writes = [];
+  cluster.store.onCreate = () => new Promise((resolve) => writes.push(resolve));
+  const sending = queue.message(2);
+  while (writes.length === 0) await Bun.sleep(1);
+  await queue.pause(10);
+  expect(response).toBeNull();
+  writes[0]();
+  const ref = await sending;
+  await queue.pause(10);
+  expect(response.steps.map(JSON.parse)).toMatchObject([{ type: "signal", value: 2, took: ref }]);
 });
 
 test("a job whose worker has not seen the message does not fall asleep", async () => {
