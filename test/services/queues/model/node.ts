@@ -80,6 +80,8 @@ export class ModelNode {
   isWalStalled = false;
   /** The queues' appends to this `stream` fail, also after a restart. With `isStored`, they do so after the records are stored. */
   failingAppends = null;
+  /** From the next start on, the node relays this outbox. */
+  outbox = undefined;
   readonly #memory = new ManualMemory(MEMORY_BYTES);
   readonly #jobStreams = new StoredJobStreams();
   #edges = 0;
@@ -125,6 +127,7 @@ export class ModelNode {
       settings: coreSettings({ ...this.settings, ...additions }),
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       peers: site.peers,
+      outbox: this.outbox,
       memoryPressure: this.#memory,
       stalls: this.noticesStalls ? new StallWatch(clock, this.#stopping.signal) : undefined,
     });

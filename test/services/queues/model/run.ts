@@ -1,14 +1,14 @@
 /**
  * Checks queues against their model: first the table of places and endings, and then random sequences.
  *
- *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals|keys|reruns] [--memory]
- *     [--parking] [--no-table | --half-table | --every-set-up]
+ *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals|keys|reruns|messages]
+ *     [--memory] [--parking] [--no-table | --half-table | --every-set-up]
  *
  * The table runs in two set-ups, or in seven with `--every-set-up`. It has each place with each ending twice, with and without a restart
  * between them. `--half-table` takes the two in turn, and the second set-up starts with the other one.
  *
  * `--every-set-up` adds the tables of families and of restores. `--with` gives each seed that feature, three nodes,
- * limits and waiting workers, limited and paused keys, or reruns and redrives.
+ * limits and waiting workers, limited and paused keys, reruns and redrives, or conversations.
  * Some seeds are short of memory, and unload their queues between steps. With `--memory`, all sequences do.
  * Some seeds also park outputs and steps long before a server would. With `--parking`, all sequences do.
  */
@@ -90,6 +90,7 @@ for (let seed = first; seed < first + Number(values.seeds); seed++) {
 console.log(`the source was thinned in ${coverage.thinnedCount} sequences, and ${coverage.unloadCount} coordinators were unloaded`);
 const kinds = [...PARKING_KINDS, ...DEFERRAL_KINDS];
 for (const kind of kinds) console.log(`${kind}: ${coverage.kinds[kind] ?? 0}`);
+for (const [kind, count] of Object.entries(coverage.kinds)) if (!kinds.includes(kind)) console.log(`${kind}: ${count}`);
 const isCovered = coverage.thinnedCount > 0 && kinds.every((kind) => kind in coverage.kinds);
 if (values.with === undefined && Number(values.seeds) >= SEEDS_FOR_COVERAGE && !isCovered) failed += 1;
 process.exit(closeSuite(passed, failed));

@@ -10,6 +10,8 @@ import { RandomFairSteps, randomFairSetUp } from "./fair/random-steps.ts";
 import { InvariantChecker } from "./invariants.ts";
 import { RandomKeySteps, randomKeySetUp } from "./keys/random-steps.ts";
 import { KeySession } from "./keys/session.ts";
+import { RandomMessageSteps, randomMessageSetUp } from "./messages/random-steps.ts";
+import { MessageSession } from "./messages/session.ts";
 import { watchDroppedSteps } from "./outputs/dropped-steps.ts";
 import { RandomSteps } from "./random-steps.ts";
 import { RandomRemovalSteps, randomRemovalSetUp } from "./removals/random-steps.ts";
@@ -30,6 +32,8 @@ const FAIR_SEEDS = [5, 12, 15];
 const KEY_SEEDS = [3, 17];
 /** As many recover dead workflows. */
 const RERUN_SEEDS = [8, 19];
+/** As many have conversations. */
+const MESSAGE_SEEDS = [7, 14];
 /** A shortage has its own generator, so that a seed has the same set-up with and without it. */
 const SHORTAGE_SEED_OFFSET = 1_000_003;
 const PARKING_SEED_OFFSET = 2_000_003;
@@ -63,7 +67,7 @@ export function earlyParkingOf(seed) {
 
 /**
  * `wanted` is "finished", "calls" or "fair" for a set-up with that feature, "cluster" for three nodes, "removals" for waiting workers,
- * "keys" for the limits and pauses of keys, or "reruns" for the recovery of dead workflows.
+ * "keys" for the limits and pauses of keys, "reruns" for the recovery of dead workflows, or "messages" for conversations.
  */
 export function runSeed(seed, wanted = undefined, additions = {}) {
   const random = new SeededRandom(seed);
@@ -83,6 +87,9 @@ export function runSeed(seed, wanted = undefined, additions = {}) {
   if (wanted === "reruns" || (wanted === undefined && RERUN_SEEDS.includes(seed % SEEDS_PER_CLUSTER))) {
     return runRandomSteps(random, { ...randomRerunSetUp(random), ...additions }, RandomRerunSteps);
   }
+  if (wanted === "messages" || (wanted === undefined && MESSAGE_SEEDS.includes(seed % SEEDS_PER_CLUSTER))) {
+    return runRandomSteps(random, { ...randomMessageSetUp(random), ...additions }, RandomMessageSteps);
+  }
   return runRandomSteps(random, { ...randomSetUp(random, wanted), ...additions }, RandomSteps);
 }
 
@@ -97,6 +104,7 @@ function runRandomSteps(random, setUp, Steps) {
 function sessionOf(setUp) {
   if (setUp.cluster) return new ClusterSession(setUp);
   if (setUp.reruns !== undefined) return new RerunSession(setUp);
+  if (setUp.messages !== undefined) return new MessageSession(setUp, countKind);
   if (setUp.keySettings !== undefined) return new KeySession(setUp);
   return setUp.limits === undefined ? new Session(setUp) : new RemovalSession(setUp);
 }
@@ -150,7 +158,7 @@ export async function shorten(failure) {
     }
   }
   const parts = Object.keys(shortest.setUp).filter(
-    (name) => !["source", "cluster", "limits", "failsOver", "keySettings", "reruns"].includes(name),
+    (name) => !["source", "cluster", "limits", "failsOver", "keySettings", "reruns", "messages"].includes(name),
   );
   for (const name of parts) await attempt(without(shortest.setUp, name), shortest.steps);
   for (let index = 0; index < shortest.steps.length; index++) {
