@@ -3,7 +3,8 @@
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Each feature has a fixed share of the seeds
  * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--queues`, `--kafka`, `--transactions`,
  * `--sleepers`, `--children`, `--outputs`, `--outbox`, `--copies`, `--compaction`, `--payloads` or `--files`,
- * every seed has that feature. With `--memory`, the nodes of every seed are short of memory. Only `--erasures` runs erasures.
+ * every seed has that feature. With `--memory`, the nodes of every seed are short of memory. Only `--erasures` runs erasures,
+ * and only `--conversations` runs jobs that take messages.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
@@ -11,7 +12,7 @@ import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { closeSuite } from "../support/test-report.ts";
 import { composeNodeFactory } from "./cluster/compose-node.ts";
-import { ERASURE_KINDS, requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
+import { CONVERSATION_KINDS, ERASURE_KINDS, requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
 import { describeOptions, type SimulationOptions } from "./scenario/options.ts";
 import { drawSeedOptions } from "./scenario/seed-options.ts";
 import { type RunResult, runSimulation } from "./simulation.ts";
@@ -62,6 +63,7 @@ interface Arguments {
   /** Give every seed jobs that sleep for weeks. */
   readonly hasSleepers: boolean;
   readonly hasChildren: boolean;
+  readonly hasConversations: boolean;
   /** Give every seed jobs with outputs. */
   readonly hasOutputs: boolean;
   /** Give every seed payloads. */
@@ -114,6 +116,7 @@ function readArguments(argv: readonly string[]): Arguments {
       queues: { type: "boolean", default: false },
       sleepers: { type: "boolean", default: false },
       children: { type: "boolean", default: false },
+      conversations: { type: "boolean", default: false },
       outputs: { type: "boolean", default: false },
       payloads: { type: "boolean", default: false },
       files: { type: "boolean", default: false },
@@ -141,6 +144,7 @@ function readArguments(argv: readonly string[]): Arguments {
     hasQueues: values.queues,
     hasSleepers: values.sleepers,
     hasChildren: values.children,
+    hasConversations: values.conversations,
     hasOutputs: values.outputs,
     hasPayloads: values.payloads,
     hasFiles: values.files,
@@ -227,7 +231,7 @@ async function runMany(args: Arguments): Promise<number> {
   const totals: Record<string, number> = {};
   for (const { counts } of reports) for (const [kind, count] of Object.entries(counts)) totals[kind] = (totals[kind] ?? 0) + count;
   printCounts(totals);
-  const required = args.hasErasures ? ERASURE_KINDS : requiredKinds(args.isCluster);
+  const required = kindsRequiredBy(args);
   const missing = args.seeds >= seedsForAllKinds(args.isCluster) ? required.filter((kind) => totals[kind] === undefined) : [];
   for (const kind of missing) console.log(`never happened: ${kind}`);
   const code = closing(reports);
@@ -269,6 +273,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   if (args.hasQueues) flags.push("--queues");
   if (args.hasSleepers) flags.push("--sleepers");
   if (args.hasChildren) flags.push("--children");
+  if (args.hasConversations) flags.push("--conversations");
   if (args.hasOutputs) flags.push("--outputs");
   if (hasPayloads) flags.push("--payloads");
   if (hasFiles) flags.push("--files");
@@ -303,8 +308,13 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   return reported;
 }
 
+function kindsRequiredBy(args: Arguments): readonly string[] {
+  if (args.hasErasures) return ERASURE_KINDS;
+  return args.hasConversations ? CONVERSATION_KINDS : requiredKinds(args.isCluster);
+}
+
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.hasErasures ? " --erasures" : ""}${args.isShortOfMemory ? " --memory" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasConversations ? " --conversations" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.hasErasures ? " --erasures" : ""}${args.isShortOfMemory ? " --memory" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

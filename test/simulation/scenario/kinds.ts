@@ -308,6 +308,18 @@ export const ERASURE_KINDS: readonly string[] = [
   "crash power_loss",
 ];
 
+/** Runs with conversations need only these. */
+export const CONVERSATION_KINDS: readonly string[] = [
+  "conversation takes a message",
+  "conversation declines a message",
+  "conversation times out",
+  "conversation gets a message instead of its timeout",
+  "conversation message cancelled",
+  "conversation rerun",
+  "crash kill",
+  "crash power_loss",
+];
+
 /** The number of seeds from which a missing kind fails the suite. */
 export function seedsForAllKinds(isCluster: boolean): number {
   return isCluster ? 300 : 200;

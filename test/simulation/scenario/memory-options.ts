@@ -2,6 +2,7 @@
 import { KIB, MIB } from "../../../src/lib/units.ts";
 import { Prng } from "../world/prng.ts";
 import type { SimulationOptions } from "./options.ts";
+import { hasPlainQueue } from "./queue-options.ts";
 
 export interface MemoryOptions {
   /** It is tiny, so that the few small coordinators of a run must take turns. */
@@ -25,7 +26,7 @@ export function withMemoryShortage(options: SimulationOptions): SimulationOption
     outlastsFaults: prng.chance(0.6),
   };
   const { queues } = options;
-  if (queues === null || queues.hasChildren === true || prng.chance(0.5)) return { ...options, memory };
+  if (queues === null || !hasPlainQueue(queues) || prng.chance(0.5)) return { ...options, memory };
   const settings = { ...queues.settings, rateMax: prng.between(5, 20), ratePeriodMs: RATE_PERIOD_MS };
   return { ...options, memory, queues: { ...queues, settings } };
 }

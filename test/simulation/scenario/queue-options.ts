@@ -53,6 +53,8 @@ export interface QueueOptions {
   readonly hastensParking: boolean;
   /** Whether queues of parents and children, which keep their finished jobs, take the place of the other queues. */
   readonly hasChildren?: boolean;
+  /** Whether an ordered queue whose jobs take messages does. */
+  readonly hasConversations?: boolean;
   /** The number of further queues with the same settings. If there are any, some workers serve all queues with shared receives. */
   readonly sideQueues: number;
   /** Whether the queues are fair. Unless it is "off", jobs get priorities. */
@@ -67,6 +69,11 @@ export interface QueueOptions {
 export function tracksKeys({ settings, fairness }: QueueOptions): boolean {
   const { ordered, keyRateMax = null, keyConcurrencyMax = null } = settings;
   return ordered || fairness === "on" || keyRateMax !== null || keyConcurrencyMax !== null;
+}
+
+/** Whether the run has the queue `QUEUE`, and no others that take its place. */
+export function hasPlainQueue({ hasChildren, hasConversations }: Partial<QueueOptions>): boolean {
+  return hasChildren !== true && hasConversations !== true;
 }
 
 const DAY_MS = 86_400_000;
@@ -111,7 +118,7 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
   const keyPrng = new Prng(`key options ${options.seed}`);
   // The periods are well above the error of a node's clock, which the checker must allow for.
   const keyRate = { keyRateMax: keyPrng.between(1, 4), keyRatePeriodMs: keyPrng.pick([3000, 6000]) };
-  const hasKeyRate = keyPrng.chance(0.6) && fixed.hasChildren !== true;
+  const hasKeyRate = keyPrng.chance(0.6) && hasPlainQueue(fixed);
   const queues: QueueOptions = {
     ...drawn,
     settings: { ...drawn.settings, ...limits, ...(hasKeyRate && keyRate) },
@@ -119,7 +126,7 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
     entriesPerKey: keyPrng.pick([2, 2, 4]),
     hasGroup: prng.chance(0.3),
     hastensUpkeep: prng.chance(0.5),
-    sideQueues: fixed.hasChildren === true ? 0 : choicePrng.pick([0, 1, 2, 3]),
+    sideQueues: hasPlainQueue(fixed) ? choicePrng.pick([0, 1, 2, 3]) : 0,
     fairness: choicePrng.pick(["off", "on", "on", "toggled", "toggled"] as const),
     hastensParking: new Prng(`parking ${options.seed}`).chance(0.6),
     ...fixed,

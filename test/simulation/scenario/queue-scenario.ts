@@ -3,6 +3,7 @@
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { queueStreamName } from "../../../src/services/queues/definitions/queue-service.ts";
 import { defaultDeadLetters, QUEUE_HISTORY_MAX, SCHEDULE_EVERY_MS } from "../../../src/wire/queue-settings.ts";
+import { ConversationStage } from "../actors/conversations/conversation-stage.ts";
 import { FamilyStage } from "../actors/families/family-stage.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { FairSwitcher } from "../actors/queues/fair-switcher.ts";
@@ -15,6 +16,7 @@ import { SideQueueKeeper } from "../actors/queues/side-queue-keeper.ts";
 import { SourceGroup } from "../actors/queues/source-group.ts";
 import { QueueWorker } from "../actors/queues/worker.ts";
 import { PeerPartitioner } from "../actors/topics/peer-partitioner.ts";
+import { ConversationChecker } from "../checkers/conversation-checker.ts";
 import { FairnessChecker } from "../checkers/fairness-checker.ts";
 import { KeyLimitChecker } from "../checkers/key-limit-checker.ts";
 import { OutcomeChecker } from "../checkers/outcome-checker.ts";
@@ -29,6 +31,7 @@ import { hastenDeferral } from "../cluster/hasten-deferral.ts";
 import { hastenUpkeep } from "../cluster/hasten-upkeep.ts";
 import { watchEarlyJobs } from "../cluster/watch-early-jobs.ts";
 import { patchMethod } from "../variants/patch-method.ts";
+import { ConversationScenario } from "./conversation-scenario.ts";
 import { FamilyScenario } from "./family-scenario.ts";
 import { QUEUE, QUEUE_SOURCE, type QueueNames, type QueueOptions, sideQueueNames, tracksKeys } from "./queue-options.ts";
 import { StepScenario } from "./step-scenario.ts";
@@ -46,7 +49,8 @@ export class QueueScenario {
   readonly #requests: QueueRequests;
   readonly #sides: readonly QueueRequests[];
   readonly #steps: StepScenario;
-  readonly #families: FamilyScenario | null;
+  /** If there is one, its queues take the place of the others. */
+  readonly #special: FamilyScenario | ConversationScenario | null;
   readonly #clockErrorMs: () => number;
   #isDrained = false;
 
@@ -65,7 +69,7 @@ export class QueueScenario {
     this.#sides = Array.from({ length: options.sideQueues }, (_, at) => this.#requestsFor(sideQueueNames(at), `side ${at} m`));
     const patienceMs = (): number => STUCK_MS + this.#clockErrorMs();
     this.#steps = new StepScenario(deps, options, this.#requests, patienceMs);
-    this.#families = options.hasChildren === true ? new FamilyScenario(new FamilyStage(deps, options, this.#requests), patienceMs) : null;
+    this.#special = this.#createSpecialScenario(patienceMs);
     const restoreLoad = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName, loadOptions) => {
       if ((checker.state.streamByName(streamName)?.startOffset ?? 0) > 0) world.trace.count("queue loaded from a snapshot");
       const coordinator = await load(coordinatorDeps, streamName, loadOptions);
@@ -91,7 +95,7 @@ export class QueueScenario {
     const { stage, cluster, checker } = this.deps;
     const { options } = this;
     const queues = [this.#requests, ...this.#sides];
-    const actors: Actor[] = this.#families?.createActors() ?? [
+    const actors: Actor[] = this.#special?.createActors() ?? [
       new JobOperator(stage, options.thinkMs * 2, this.#requests),
       new QueueKeeper(this.deps, options, this.#requests),
       ...Array.from({ length: options.senders }, (_, at) => new Sender(stage, `sender ${at}`, options, this.#requests)),
@@ -105,7 +109,7 @@ export class QueueScenario {
     const { nodes, peers } = cluster;
     if (nodes.length === 1) return actors;
     actors.push(new PeerPartitioner(stage, "peer partitioner of the queue", PARTITION_EVERY_MS, peers, nodes.length));
-    if (options.moveEveryMs === null || this.#families !== null) return actors;
+    if (options.moveEveryMs === null || this.#special !== null) return actors;
     const operator = new Operator(stage.world, nodes);
     for (const { names } of queues) {
       const name = queueStreamName(names.queue);
@@ -113,6 +117,14 @@ export class QueueScenario {
       actors.push(new CoordinatorMover(stage, options.moveEveryMs, name, operator, nodes.length, checker.cluster, label));
     }
     return actors;
+  }
+
+  #createSpecialScenario(patienceMs: () => number): FamilyScenario | ConversationScenario | null {
+    const { deps, options } = this;
+    if (options.hasChildren === true) return new FamilyScenario(new FamilyStage(deps, options, this.#requests), patienceMs);
+    if (options.hasConversations !== true) return null;
+    const checker = new ConversationChecker(deps.stage.world, this.#clockErrorMs);
+    return new ConversationScenario(new ConversationStage(deps, options, this.#requests, checker), patienceMs);
   }
 
   #requestsFor(names: QueueNames, labelPrefix: string): QueueRequests {
@@ -145,8 +157,8 @@ export class QueueScenario {
 
   /** Acknowledges all that is left, including the dead letters, and then checks that nothing is lost. */
   async drain(): Promise<void> {
-    if (this.#families !== null) {
-      await this.#families.drain();
+    if (this.#special !== null) {
+      await this.#special.drain();
       this.#isDrained = true;
       return;
     }

@@ -26,6 +26,7 @@ type Feature =
   | "groups"
   | "queues"
   | "children"
+  | "conversations"
   | "outputs"
   | "sleepers"
   | "kafka"
@@ -60,7 +61,16 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
 ];
 
 /** Every other seed with one of these is short of memory. They have the coordinators that a node can unload. */
-const FEATURES_WITH_COORDINATORS: readonly Feature[] = ["groups", "queues", "children", "outputs", "sleepers", "kafka", "transactions"];
+const FEATURES_WITH_COORDINATORS: readonly Feature[] = [
+  "groups",
+  "queues",
+  "children",
+  "conversations",
+  "outputs",
+  "sleepers",
+  "kafka",
+  "transactions",
+];
 
 export interface RunKind {
   readonly isCluster: boolean;
@@ -76,6 +86,8 @@ export interface RunKind {
   readonly hasOutbox?: boolean;
   readonly hasCopies?: boolean;
   readonly hasChildren?: boolean;
+  /** Such a run has no share of the seeds. */
+  readonly hasConversations?: boolean;
   readonly hasOutputs?: boolean;
   readonly hasSleepers?: boolean;
   /** Such a run takes as long as several others, so it has no share of the seeds. */
@@ -103,6 +115,7 @@ function chooseFeature(share: Feature, kind: RunKind): Feature {
   if (hasPayloads) return "payloads";
   if (hasGroups) return "groups";
   if (kind.hasChildren === true) return "children";
+  if (kind.hasConversations === true) return "conversations";
   if (kind.hasOutputs === true) return "outputs";
   if (hasQueues) return "queues";
   if (kind.hasSleepers === true) return "sleepers";
@@ -130,6 +143,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return withQueues(options);
     case "children":
       return withQueues(options, { hasChildren: true });
+    case "conversations":
+      return withQueues(options, { hasConversations: true });
     case "outputs":
       return withOutputs(options);
     case "sleepers":
