@@ -4,7 +4,7 @@
  * of a third have steps and wait for signals. Each round kills a worker, pauses another, and kills, pauses or restarts a queue's coordinator.
  * Some jobs of the first queue sleep until the end, so its source is thinned. The jobs of a fourth call children in a fifth, and all
  * these queues but the third append their endings to one stream of finished jobs. A sixth has a rate for each key, and a paused key.
- * The jobs of a seventh die with their children in an eighth, and are redriven and rerun.
+ * The jobs of a seventh die with their children in an eighth, and are redriven and rerun. Those of a ninth take the next jobs of their keys.
  *
  *   bun test/e2e/cluster/queues/chaos.ts [--seconds N] [--seed N]
  *
@@ -23,6 +23,8 @@ import type { PostgresCluster } from "../postgres-cluster.ts";
 import { problemsOf } from "../problems-of.ts";
 import { type Fault, NodeFaults } from "../topics/node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "../topics/operator.ts";
+import { findChatProblems } from "./chat-check.ts";
+import { CHAT_QUEUE, type ChatEvent, Chats } from "./chats.ts";
 import { CHILD_QUEUE, PARENT_QUEUE, sendParents } from "./family.ts";
 import { findFamilyProblems } from "./family-check.ts";
 import { FLOW_QUEUE, type FlowEvent, type SentFlow, sendFlow } from "./flow.ts";
@@ -76,12 +78,16 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   await tenants.create();
   const imports = new Imports([clientAt(0), clientAt(1), clientAt(2)], PROGRESS_MS_MAX);
   await imports.create();
+  const chats = new Chats([clientAt(0), clientAt(1), clientAt(2)], seed);
+  await chats.create();
   const path = join(cluster.node(1).folder, "jobs.jsonl");
   const flowPath = join(cluster.node(1).folder, "flows.jsonl");
   const familyPath = join(cluster.node(1).folder, "families.jsonl");
-  for (const each of [path, flowPath, familyPath]) writeFileSync(each, "");
+  const chatPath = join(cluster.node(1).folder, "chats.jsonl");
+  const paths = [path, flowPath, familyPath, chatPath];
+  for (const each of paths) writeFileSync(each, "");
   const startWorker = (at: number) =>
-    Bun.spawn([process.execPath, join(import.meta.dir, "worker.ts"), urls[at] ?? "", path, flowPath, familyPath, ...QUEUES], {
+    Bun.spawn([process.execPath, join(import.meta.dir, "worker.ts"), urls[at] ?? "", ...paths, ...QUEUES], {
       stdio: ["ignore", "ignore", "inherit"],
     });
   const workers = urls.map((_, at) => startWorker(at));
@@ -102,7 +108,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   });
   const parents: string[] = [];
   const parentSenders = urls.map((_, at) => sendParents(clientAt(at).queue(PARENT_QUEUE), parents, stopping.signal, PROGRESS_MS_MAX));
-  const loads = [sleeperSender, tenants.run(stopping.signal), imports.run(stopping.signal)];
+  const loads = [sleeperSender, tenants.run(stopping.signal), imports.run(stopping.signal), chats.run(stopping.signal)];
   const sending = problemsOf(() => Promise.all([...loads, ...senders, ...flowSenders, ...parentSenders]).then(() => []));
   const readEntries = (): Entry[] => readLines(path);
   const untilRecovered = (what: string, condition: () => Promise<boolean>) => {
@@ -134,7 +140,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
             .flatMap(({ event, queue }) => (event === "acknowledged" ? queue : [])),
         );
       await untilRecovered("both queues make progress", async () => acknowledged().size === QUEUES.length);
-      const { nodeId: coordinator } = await describe(random.pick([...ALL_QUEUES, TENANT_QUEUE, IMPORT_QUEUE, ROW_QUEUE]));
+      const { nodeId: coordinator } = await describe(random.pick([...ALL_QUEUES, TENANT_QUEUE, IMPORT_QUEUE, ROW_QUEUE, CHAT_QUEUE]));
       const at = random.below(workers.length);
       if (workers[at]?.exitCode !== null) throw new Error(`a worker exited with ${workers[at]?.exitCode}`);
       workers[at]?.kill("SIGKILL");
@@ -177,6 +183,10 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
 
   console.log(`${IMPORT_QUEUE}: ${imports.rerunCount} reruns`);
   verdicts.judge("each rerun runs as one job, with the kept values and no later one", imports.problems);
+  const chatEvents = readLines<ChatEvent>(chatPath);
+  const takenCount = new Set(chatEvents.flatMap(({ key, turn, number }) => (turn > 0 ? `${key} ${number}` : []))).size;
+  console.log(`${CHAT_QUEUE}: ${takenCount} messages taken, ${chats.recoveryCount} redrives and reruns`);
+  verdicts.judge("each job of a key is taken once or runs once, in order", findChatProblems(chats.sentCounts, chatEvents));
   const flowEvents = readLines<FlowEvent>(flowPath);
   const acceptedCount = flows.flatMap(({ accepted }) => accepted).length;
   console.log(`${FLOW_QUEUE}: ${flows.length} jobs, ${acceptedCount} accepted signals, ${describeRepeats(flowEvents)}`);
@@ -216,7 +226,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     );
   }
   const leftoverProblems = await problemsOf(async () => {
-    const withSteps = [FLOW_QUEUE, ...FAMILY_QUEUES, IMPORT_QUEUE];
+    const withSteps = [FLOW_QUEUE, ...FAMILY_QUEUES, IMPORT_QUEUE, CHAT_QUEUE];
     if (seconds < UPKEEP_SECONDS_MIN) await Promise.all(withSteps.map((name) => clientAt(0).queue(name).delete()));
     await untilRecovered("the steps are deleted", async () => (await countStepStreams(cluster)) === 0);
     return [];

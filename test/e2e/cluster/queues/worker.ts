@@ -1,22 +1,24 @@
 /**
- * A worker process of the chaos test. It works off each queue named and those of workflows, parents and children, and appends what it sees
- * to files that all workers share.
+ * A worker process of the chaos test. It works off each queue named and those of workflows, parents, children and conversations, and
+ * appends what it sees to files that all workers share.
  *
- *   bun test/e2e/cluster/queues/worker.ts URL FILE FLOW_FILE FAMILY_FILE QUEUE...
+ *   bun test/e2e/cluster/queues/worker.ts URL FILE FLOW_FILE FAMILY_FILE CHAT_FILE QUEUE...
  */
 import { appendFileSync } from "node:fs";
 import { type Fetch, PermanentError, PicoClient, type QueueMessage } from "../../../../src/client/index.ts";
+import { CHAT_QUEUE, type ChatEvent, type ChatMessage, runChat } from "./chats.ts";
 import { CHILD_QUEUE, type Child, PARENT_QUEUE, runChild, runParent } from "./family.ts";
 import { FLOW_QUEUE, type FlowEvent, runFlow } from "./flow.ts";
 import { type Entry, isPoison, type Job } from "./job-check.ts";
 
 const SLOW_MS = 3000;
 
-const [url = "", path = "", flowPath = "", familyPath = "", ...queues] = process.argv.slice(2);
+const [url = "", path = "", flowPath = "", familyPath = "", chatPath = "", ...queues] = process.argv.slice(2);
 const unsettled = new Map<string, Entry>();
 const record = (entry: Entry) => appendFileSync(path, `${JSON.stringify(entry)}\n`);
 const recordFlow = (event: FlowEvent) => appendFileSync(flowPath, `${JSON.stringify(event)}\n`);
 const recordFamily = (event: FlowEvent) => appendFileSync(familyPath, `${JSON.stringify(event)}\n`);
+const recordChat = (event: ChatEvent) => appendFileSync(chatPath, `${JSON.stringify(event)}\n`);
 
 /** Records the acknowledgements that the server confirms. */
 const watched: Fetch = async (target, init) => {
@@ -55,4 +57,5 @@ await Promise.all([
   client.queue<string>(FLOW_QUEUE).work((message) => runFlow(message, recordFlow), options),
   client.queue<string>(PARENT_QUEUE).work((message) => runParent(message, children, recordFamily), options),
   children.work(runChild, options),
+  client.queue<ChatMessage>(CHAT_QUEUE).work((message) => runChat(message, recordChat), options),
 ]);
