@@ -58,6 +58,7 @@ import { Backlogs } from "./backlogs.ts";
 import { DeadJobs } from "./dead-jobs.ts";
 import { Failures } from "./failures.ts";
 import { checkFairOrder, fillFairQueue } from "./fair-queue.ts";
+import { Conversations } from "./features/conversations.ts";
 import { FailedWorkflows } from "./features/failed-workflows.ts";
 import { KeyLimits } from "./features/key-limits.ts";
 import { LostReceives } from "./features/lost-receives.ts";
@@ -182,6 +183,7 @@ async function upgradeUnderLoad(
       new FailedWorkflows(clients, age),
     ]),
     new ScheduledJob(clients),
+    new Conversations(clients, cluster, rollout),
     new LostReceives(clients, cluster, sqsPorts),
   ];
 
