@@ -4,6 +4,8 @@ import type { Action, Scenario } from "./scenario.ts";
 
 const HOUR_MS = 3_600_000;
 const ORDERED = { ordered: true };
+const TURNS = [..."abcdefgh"];
+const CHARGE: Action = { do: "step", name: "charge" };
 const NIGHT: Action = { do: "sleep", name: "night", ms: HOUR_MS };
 
 function next(name: string, ms: number | string = 0): Extract<Action, { do: "next" }> {
@@ -59,6 +61,18 @@ const TAKING: readonly Scenario[] = [
     expected: { job: "dead", notes: "took a", error: "invalid message" },
   },
   {
+    name: "a job does not succeed with a taken message that no delivery is known to have read",
+    messages: ["a"],
+    handler: [CHARGE, { do: "change", before: next("first"), after: { do: "note", text: "changed" } }, { do: "snooze once" }],
+    expected: { job: "dead", deliveries: 2, notes: "took a, changed", error: "has returned without reading job" },
+  },
+  {
+    name: "a deployment may remove a next whose message has been read",
+    messages: ["a"],
+    handler: [{ do: "change", before: next("first"), after: { do: "note", text: "changed" } }, CHARGE, { do: "snooze once" }],
+    expected: { job: "succeeded", deliveries: 2, notes: "took a, changed" },
+  },
+  {
     name: "a stopping worker takes one message, and leaves the others to the next worker",
     messages: ["a", "b"],
     handler: [{ do: "stop the worker" }, { do: "pause", ms: 500 }, next("first"), next("second")],
@@ -67,15 +81,15 @@ const TAKING: readonly Scenario[] = [
   {
     // Nothing else restarts the timeout, because the job never has to wait.
     name: "each message gives the handler its whole timeout",
-    options: { timeoutMs: 10_000 },
-    messages: ["a", "b", "c"],
-    handler: ["first", "second", "third"].flatMap((name): Action[] => [next(name), { do: "pause", ms: 3500 }]),
-    expected: { job: "succeeded", notes: "took a, took b, took c", reported: "" },
+    options: { timeoutMs: 30_000 },
+    messages: TURNS,
+    handler: TURNS.flatMap((turn): Action[] => [next(turn), { do: "pause", ms: 4000 }]),
+    expected: { job: "succeeded", deliveries: 1 },
   },
   {
     name: "a job that has lost its lease takes nothing",
     messages: ["a"],
-    handler: [{ do: "step", name: "greet" }, { do: "cancel the job" }, next("first")],
+    handler: [CHARGE, { do: "cancel the job" }, next("first")],
     expected: { job: "cancelled", notes: "a" },
   },
   {

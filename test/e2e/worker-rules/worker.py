@@ -110,7 +110,8 @@ class ScenarioWorker:
                 job.sleep(action["name"], action["ms"] / 1000)
             case "next":
                 timeout = action["ms"] if isinstance(action["ms"], str) else action["ms"] / 1000
-                message = job.next(action["name"], timeout, parse=lambda body: check_message(body, action.get("rejects")))
+                parse = (lambda body: check_message(body, action["rejects"])) if "rejects" in action else None
+                message = job.next(action["name"], timeout, parse=parse)
                 self.notes.append("timeout" if message is None else f"took {message[0]['text']}")
             case "misuse next":
                 asyncio.run(misuse_next(job, action["beside"]))

@@ -100,7 +100,8 @@ class ScenarioWorker {
       case "sleep":
         return job.sleep(action.name, action.ms);
       case "next": {
-        setBodyParser(job, (body) => (action.rejects === undefined ? body : checkMessage(body as Message, action.rejects)));
+        const { rejects } = action;
+        if (rejects !== undefined) setBodyParser(job, (body) => checkMessage(body as Message, rejects));
         const message = await job.next<Message>(action.name, action.ms as number);
         return this.#notes.push(message === undefined ? "timeout" : `took ${message[0].text}`);
       }

@@ -218,6 +218,19 @@ describe("requests", () => {
     expect(types.slice(types.indexOf("wait"))).toEqual(["wait", "signal", "wait", "signal", "wait", "signal", "wait", "elapsed"]);
   });
 
+  test("only a worker without a schema lets the server take a message itself", async () => {
+    const starts = [];
+    for (const isTyped of [false, true]) {
+      const { queue } = await queueWith([0]);
+      const noting = intercepted(queue, (body, send) => {
+        if (body.includes("forNext")) starts.push(body.includes('"takesAny":true'));
+        return send();
+      });
+      await noting.work(isTyped ? queue.handler(collect).handle : collect, { untilEmpty: true });
+    }
+    expect(starts).toEqual([true, false]);
+  });
+
   test("a message that is cancelled after its offer is passed over", async () => {
     const { queue, jobs } = await queueWith([0, 1, 2]);
     const cancelling = intercepted(queue, async (body, send) => {

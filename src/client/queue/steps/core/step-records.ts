@@ -60,6 +60,8 @@ export interface StepResult {
 }
 
 export class StepRecords {
+  /** The signals that have the bodies of taken jobs. */
+  readonly messages: KnownStep[] = [];
   readonly children = new CallRecords();
   readonly failures = new StepFailures();
   readonly #callDependents = new CallDependents();
@@ -128,6 +130,7 @@ export class StepRecords {
     const known = { ...record, index };
     if (kind === undefined || this.find(kind, record.name) !== undefined) return;
     this.#first[kind].set(record.name, known);
+    if (known.type === "signal" && known.took !== undefined) this.messages.push(known);
     const suffix = kind === "call" ? parseSuffix(record.name)?.suffix : undefined;
     // A name such as "resize (partial 3)" is not that of an operation, so a replay must not expect the handler to use it.
     if (suffix !== undefined) return;

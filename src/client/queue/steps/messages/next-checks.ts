@@ -4,6 +4,8 @@ import { describeValue } from "../../../core/arguments/input.ts";
 import { PermanentError, type QueueMessage } from "../../core/message.ts";
 import type { Operation } from "../core/operation.ts";
 import { checkOutsideSteps } from "../core/step-checks.ts";
+import { resultOf, type StepRecords } from "../core/step-records.ts";
+import type { ResultOrder } from "../scheduling/result-order.ts";
 
 const NAME_CHARACTERS_MAX = STEP_NAME_CHARACTERS_MAX - NEXT_SUFFIX.length;
 
@@ -15,7 +17,7 @@ export function mistakeInNextName(name: string): PermanentError | null {
 }
 
 /** Returns the call as the handler has written it, such as `next("message 3")`. */
-export function describeNext({ name }: Operation): string {
+export function describeNext({ name }: { readonly name: string }): string {
   return `next(${JSON.stringify(name.slice(0, -NEXT_SUFFIX.length))})`;
 }
 
@@ -52,6 +54,22 @@ export function combinedNextError(next: Operation): PermanentError {
 
 export function abandonedNextError(next: Operation): PermanentError {
   return notAloneError(next, "is still open at the handler's return");
+}
+
+/**
+ * Call it when the handler has returned. A deployment may have removed a `next` whose message is taken already, or a rerun may have kept
+ * more messages than the handler now asks for. An earlier delivery has read a message if it has started an operation right after getting it.
+ */
+export function mistakeIfMessageUnread(records: StepRecords, order: ResultOrder): PermanentError | null {
+  if (records.messages.length === 0) return null;
+  const seenMarks = new Set(records.operations.map(({ seen }) => seen));
+  const unread = records.messages.find((message) => {
+    const usedCount = resultOf(records.find("start", message.name) ?? message, message).resultIndex + 1;
+    return !seenMarks.has(usedCount) && !order.hasReturned({ name: message.name, index: message.index, usedCount });
+  });
+  if (unread === undefined) return null;
+  const problem = `the handler has returned without reading job ${unread.took}, which ${describeNext(unread)} has taken`;
+  return new PermanentError(`${problem}; restore that call and redrive this job, or cancel it if the message is not needed`);
 }
 
 function notAloneError(next: Operation, problem: string): PermanentError {

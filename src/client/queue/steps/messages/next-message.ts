@@ -1,11 +1,13 @@
 /**
  * Runs a `next`. It is a wait whose signal is the body of the next job of the same key. While the wait is open, the server offers that job
- * in its responses, and the worker takes it with a request of its own. `docs/reference/steps.md` has the protocol.
+ * in its responses, and the worker takes it with a request of its own. If there is no schema, the server may also take the job itself, which
+ * saves that request. `docs/reference/steps.md` has the protocol.
  *
  * Invariants:
- * - A message is taken only while the handler awaits this call and nothing else, and the delivery may go on.
+ * - The worker takes a message only while the handler awaits this call and nothing else, and the delivery may go on.
  * - A message is taken only if its body passes the queue's schema. Otherwise it is declined, and runs by itself in its turn.
- * - A taken message is a stored record. If this delivery ends before the handler has it, the next one gets it.
+ * - A taken message is a stored record. If this delivery ends before the handler has it, the next one gets it. The job cannot succeed
+ *   before that (`mistakeIfMessageUnread`).
  */
 import type { JobOffer } from "../../../../wire/jobs.ts";
 import { bodyParserOf } from "../../core/body-parser.ts";
@@ -37,13 +39,15 @@ export class NextMessages {
   ) {}
 
   async run(next: Operation, timeoutMs: number): Promise<StepResult> {
-    const { records, store } = this.host;
+    const { records, store, scheduler } = this.host;
     const ms = toWaitMs(next.name, timeoutMs);
     if (!next.isAwaited) await letPromisesSettle();
     if (!next.isAwaited) throw unawaitedNextError(next);
     store.requireRunning();
     const start = records.find("start", next.name) ?? (await this.#storeStart(next, ms));
     const end = records.find("end", next.name) ?? (await this.#awaitEnd(next, start.atMs + (start.ms ?? 0)));
+    // Messages that are already there cause no pause, and a long run of them must not use up the handler's timeout.
+    if (end.type === "signal") scheduler.restartTimeout();
     // A body that an earlier delivery has taken may fail a newer schema. That fails the attempt, as the job's own body would.
     return { ...resultOf(start, end), value: end.type === "signal" ? this.#parse(end.value) : undefined };
   }
@@ -57,11 +61,12 @@ export class NextMessages {
     const { delivery, budget, store } = this.host;
     checkHasMailbox(next, delivery.job);
     if (!budget.reserve(next)) throw recordLimitError(next.name);
+    const takesAny = bodyParserOf(delivery.job) === undefined && !this.deps.worker.isStopped;
     try {
-      return await store.store(next, { type: "wait", name: next.name, ms, forNext: true });
+      return await store.store(next, { type: "wait", name: next.name, ms, forNext: true, ...(takesAny && { takesAny }) });
     } catch (error) {
       // Only its text tells that rejection from others.
-      if (!errorText(error).replaceAll(next.name, "").includes("forNext")) throw error;
+      if (!/forNext|takesAny/.test(errorText(error).replaceAll(next.name, ""))) throw error;
       delivery.warn(oldNodeWarning(describeNext(next)));
       throw new SnoozeError(UPGRADE_PAUSE_MS);
     }
@@ -81,8 +86,6 @@ export class NextMessages {
       const end = findEnd();
       if (end === undefined) continue;
       log.forgetOffers();
-      // Messages that are already there cause no pause, and a long run of them must not use up the handler's timeout.
-      if (end.type === "signal") scheduler.restartTimeout();
       return end;
     }
   }

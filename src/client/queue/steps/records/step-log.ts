@@ -25,6 +25,8 @@ export interface NewStep {
   readonly ms?: number | undefined;
   /** Marks the start of a `next`. */
   readonly forNext?: true;
+  /** In that start, lets the server take a message without an offer, because the worker checks no body. */
+  readonly takesAny?: true;
   /** The job that a `signal` takes. The server stores its body as the value. */
   readonly takes?: JobOffer;
   /** The value of `ResultOrder.seen` when the operation was started. */

@@ -321,6 +321,7 @@ class Delivery:
             was_halted = state.handler_state == "halted"
             state.handler_state = "draining"
             offers.halt_if_open(state)
+            offers.halt_if_unread(state)
             state.warnings.note_handler_end()
             state.listener.note_sleep()
             self._scheduler.advance()

@@ -45,7 +45,7 @@ def look_up(state: DeliveryState, call: Call, is_confirmed: bool = False) -> Non
         _await_end(state, call, (start["atMs"] + start["ms"]) / 1000)
     elif call.type == "step" and _needs_backoff(state, call):
         _park_step(state, call)
-    elif end is not None and _stands_for_start(state, end):
+    elif end is not None and not isinstance(call, NextCall) and _stands_for_start(state, end):
         _hold(state, call, end, end)
     elif call.type == "step" and not is_confirmed and time.monotonic() - responded_at > CONFIRMED_SECONDS:
         _read_for(state, call)
@@ -108,7 +108,7 @@ def begin(state: DeliveryState, call: Call) -> None:
     elif isinstance(call, NextCall) and (mistake := call.mistake_in_queue(state.lease.queue)) is not None:
         state.refuse(call, mistake)
     elif isinstance(call, NextCall) and has_room:
-        store(state, call, "wait", ms=encode_json(call.milliseconds), forNext=b"true")
+        store(state, call, "wait", **offers.start_members(state, call))
     elif has_room and call.type == "step":
         _begin_attempt(state, call)
     elif has_room:

@@ -35,6 +35,8 @@ class Records:
         #: The highest place of a result. A place is the index of a step's outcome, or of the later of a wait's start and end.
         self.last_place = -1
         self.children = CallRecords()
+        #: The signals that have the bodies of taken jobs.
+        self.messages: list[Document] = []
         #: The number of records that count against the job's limit, which retries and the ends of children do not.
         self.limited_count = 0
         self._count = 0
@@ -101,6 +103,8 @@ class Records:
         if kind == "end" and self.find("start", name) is None:
             self.early_signal_count += 1
         self._first[kind, name] = {**record, "index": index}
+        if "took" in record:
+            self.messages.append(self._first[kind, name])
         parts = WITH_SUFFIX.fullmatch(name) if kind == "call" else None
         # A round only continues a call, whose own record says what it depends on.
         if parts is not None and parts["suffix"] == "redriven":

@@ -25,6 +25,8 @@ class NextCall(Call):
         self.may_time_out_at = 0.0
         #: False if an earlier delivery has stored its end. An offer is then meant for a later call.
         self.has_waited = False
+        #: Whether its caller must check a body before the job is taken.
+        self.checks_bodies = False
         self._has_key = bool(key)
         self._is_ordered = is_ordered
 

@@ -3,15 +3,20 @@
 The caller holds the delivery's lock.
 
 Invariants:
-- A message is taken only after its caller has seen the offer and accepted it, and only while the delivery may go on.
-- A taken message is a stored record. If this delivery ends before the handler has it, the next one gets it.
+- The worker takes a message only after its caller has accepted the offer, and only while the delivery may go on. If the caller checks
+  no body, the server may also take one itself, which saves a request.
+- A taken message is a stored record. If this delivery ends before the handler has it, the next one gets it. The job cannot succeed
+  before that.
 """
 
 from __future__ import annotations
 
+import re
 import time
 
-from ...._errors import PicoError, Snooze
+from ...._errors import PermanentError, PicoError, Snooze
+from ...._json import encode_json
+from ...._next_names import NEXT_SUFFIX
 from .. import checks
 from ..calls import Call, Offer
 from ..state import DeliveryState
@@ -22,6 +27,14 @@ from .next_call import NextCall
 TIMEOUT_PAUSE_SECONDS = 1.0
 #: During an upgrade, a node of 0.11.0 rejects the mark `forNext`. The job sleeps for this long, and uses no attempt.
 UPGRADE_PAUSE_SECONDS = 5.0
+
+
+def start_members(state: DeliveryState, call: NextCall) -> dict[str, bytes]:
+    """Returns the members of the record that starts the wait."""
+    members = {"ms": encode_json(call.milliseconds), "forNext": b"true"}
+    if not call.checks_bodies and state.deps.routes.retries.stopped_at is None:
+        members["takesAny"] = b"true"
+    return members
 
 
 def show_or_park(state: DeliveryState, call: NextCall, deadline: float) -> None:
@@ -65,7 +78,7 @@ def note_end(state: DeliveryState, call: NextCall) -> None:
     if call.has_waited:
         state.log.forget_offers()
     # Messages that are already there cause no pause, and a long run of them must not use up the handler's timeout.
-    if call.has_waited and call.result.value is not None:
+    if call.result.value is not None:
         state.waited_until = time.monotonic()
 
 
@@ -79,9 +92,31 @@ def halt_if_open(state: DeliveryState) -> None:
     state.halt_with(mistake)
 
 
+def halt_if_unread(state: DeliveryState) -> None:
+    """Call it when the handler has ended.
+
+    A deployment may have removed a `next` whose message is taken already, or a rerun may have kept more messages than the handler now
+    asks for. An earlier delivery has read a message if it has made a call right after getting it.
+    """
+    records = state.records
+    if not state.is_succeeding or not records.messages:
+        return
+    seen_marks = {call.seen for call in records.calls}
+    for message in records.messages:
+        name = message["name"]
+        place = max(message["index"], (records.find("start", name) or message)["index"])
+        if place + 1 not in seen_marks and not state.order.has_given(name, place):
+            given_name = name.removesuffix(NEXT_SUFFIX)
+            problem = f"the handler has returned without reading job {message['took']}, which next({given_name!r}) has taken"
+            state.halt_with(PermanentError(f"{problem}; restore that call and redrive this job, or cancel it if the message is not needed"))
+            return
+
+
 def pause_for_upgrade(state: DeliveryState, call: Call, error: BaseException) -> Snooze | None:
     """Returns a snooze if this error of the call's request is that of an old node. Only its text tells it from other rejections."""
-    if not isinstance(call, NextCall) or not isinstance(error, PicoError) or "forNext" not in str(error).replace(call.name, ""):
+    if not isinstance(call, NextCall) or not isinstance(error, PicoError):
+        return None
+    if not re.search("forNext|takesAny", str(error).replace(call.name, "")):
         return None
     state.warnings.old_node(call)
     return Snooze(UPGRADE_PAUSE_SECONDS)

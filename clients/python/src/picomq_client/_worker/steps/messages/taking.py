@@ -27,6 +27,8 @@ class Taking:
         #: The last body that has passed, and what it became. A parser may have changed the body itself.
         self._accepted: tuple[object, object] | None = None
 
+        call.checks_bodies = parse is not None
+
         def check_arguments() -> None:
             call.check_caller(frame)
             checks.check_parser(call.name, parse)
