@@ -1,6 +1,7 @@
 /** Handlers with concurrent branches. These are the cases that `test/e2e/handlers` does not generate, or meets only by chance. */
 import { describe, expect, test } from "bun:test";
 import { setTimeout as pause } from "node:timers/promises";
+import { STEP_RECORDS_MAX } from "../../../src/wire/jobs.ts";
 import { eventually } from "../../support/eventually.ts";
 import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
@@ -333,6 +334,15 @@ test("a loop of short sleeps gives its slot back after a few", async () => {
 
 test("of 1,200 concurrent steps, only those run that can be stored", async () => {
   await using scene = await Scene.withJob();
+  // Storing so many records would take long, so the worker gets copies of one. They leave room for 1,000 more.
+  await scene.job.signal("filler");
+  const withCopies = (_, value) => (value?.[0]?.name === "filler" ? Array(STEP_RECORDS_MAX - 1000).fill(value[0]) : value);
+  const withoutSteps = (name, value) => (name === "steps" ? undefined : value);
+  scene.intercept = async (url, body, send) => {
+    const response = await send();
+    if (url.endsWith("/receive")) return Response.json(JSON.parse(await response.text(), withoutSteps));
+    return body.includes('"from":0') ? Response.json(JSON.parse(await response.text(), withCopies)) : response;
+  };
   const handler = (message) => Promise.all(Array.from({ length: 1200 }, (_, index) => message.step(`${index}`, scene.does(index))));
-  expect([await scene.deliver(handler), scene.ran.length, (await scene.records()).length]).toEqual(["dead", 1000, 1000]);
+  expect([await scene.deliver(handler), scene.ran.length, (await scene.records()).length]).toEqual(["dead", 1000, 1001]);
 }, 180_000);
