@@ -27,6 +27,7 @@ const SENDS_AT_ONCE = 10_000;
 const EARLY_TURN = 10;
 /** The figures of a turn are the medians of this many consecutive ones. */
 const TURN_SAMPLES = 5;
+const TURNS_PER_REPORT = 250;
 
 type Way = "signal" | "message";
 
@@ -177,7 +178,10 @@ async function runLongConversation(turns: number): Promise<void> {
     const startedMs = performance.now();
     let turn = 0;
     for (const measuredTurn of [EARLY_TURN, turns]) {
-      for (; turn < measuredTurn - TURN_SAMPLES; turn++) await conversation.takeTurn();
+      for (; turn < measuredTurn - TURN_SAMPLES; turn++) {
+        await conversation.takeTurn();
+        if (turn % TURNS_PER_REPORT === 0) console.error(`turn ${turn} after ${((performance.now() - startedMs) / 1000).toFixed(0)} s`);
+      }
       const costs: Cost[] = [];
       for (; turn < measuredTurn; turn++) {
         await conversation.untilAsleep();

@@ -1,5 +1,6 @@
 /** A wait with `takesAny` gets its message as it would get a signal, without an offer. */
 import { expect, test } from "bun:test";
+import { eventually } from "../../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { BACKLOG, TakerRequests } from "../../core/intake/taker-requests.ts";
 
@@ -36,7 +37,7 @@ test.each([0, BACKLOG])("behind %d jobs, a message and its take share one write,
   const writes = [];
   cluster.store.onCreate = () => new Promise((resolve) => writes.push(resolve));
   const sending = queue.message(2);
-  while (writes.length === 0) await Bun.sleep(1);
+  await eventually("the write has begun", () => writes.length > 0);
   await queue.pause(10);
   expect(response).toBeNull();
   writes[0]();
@@ -69,7 +70,7 @@ test("a sleeping job is delivered with its message", async () => {
   await taker.listen(0);
   await taker.sleep();
   const receiving = queue.receive({ waitMs: 10_000 });
-  while (queue.node.core.coordinators.all()[0].core.receivers.size === 0) await Bun.sleep(1);
+  await eventually("the receive waits", () => queue.node.core.coordinators.all()[0].core.receivers.size > 0);
   const ref = await queue.message(2);
   const [job] = await cluster.during(receiving);
   expect(job.steps.steps.at(-1)).toMatchObject({ type: "signal", value: 2, took: ref });
