@@ -119,7 +119,7 @@ const processes: Stage = [
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 15 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "15"], 6, 5),
   // One for the senders and workers, and two per queue.
-  program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 14, 5),
+  program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 15, 5),
   // One each for the faults, the logs and the worker, and one per target.
   program("chaos: the outbox, one failover", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "1"], 7, 5),
   onChangeOf(PATHS.outboxDrivers, secondTierTests("the outbox guide in pg, Drizzle and psycopg", ["test/e2e/interop/outbox"], 7, 5)),
@@ -214,6 +214,16 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         "simulation of erasures in clusters, 1,000 seeds",
         "test/simulation/run.ts",
         ["--erasures", "--cluster", "--seeds", "1000"],
+        1000,
+        120,
+      ),
+    ],
+    [program("simulation of conversations, 1,000 seeds", "test/simulation/run.ts", ["--conversations", "--seeds", "1000"], 1000, 60)],
+    [
+      program(
+        "simulation of conversations in clusters, 1,000 seeds",
+        "test/simulation/run.ts",
+        ["--conversations", "--cluster", "--seeds", "1000"],
         1000,
         120,
       ),
@@ -361,7 +371,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("jobs with one attempt through 20 kills and a freeze", LOST_DELIVERIES, ["--lease-seconds", "600"], 4, 15)],
     [program("jobs with one attempt through a freeze that outlasts their leases", LOST_DELIVERIES, LONG_FREEZE, 4, 10)],
     [program("a schedule through ten kills", "test/e2e/cluster/queues/schedule-kills.ts", [], 1, 10)],
-    [program("chaos: queues, 5 minutes", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "300"], 14, 15)],
+    [program("chaos: queues, 5 minutes", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "300"], 15, 15)],
     [program("chaos: 5,000 jobs in Python", "test/e2e/cluster/queues/python-chaos.ts", [], 6, 20)],
     [program("chaos: the outbox, 10 minutes", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("chaos: erasures, 10 minutes", "test/e2e/cluster/erasure/chaos.ts", ["--seconds", "600"], 5, 30)],

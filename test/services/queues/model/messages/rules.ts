@@ -30,7 +30,7 @@ export const KEYS_WITH_ONE_HASH = ["idoev95e", "ecd0s1sn"];
 export const KINDS_NEVER_TAKEN = ["text", "null", "large", "child"];
 
 /** A step takes a few milliseconds, so the model leaves open which of two times came first if they are closer than this. */
-const MARGIN_MS = 100;
+export const MARGIN_MS = 100;
 
 export function waitNameOf(turn) {
   return `message ${turn} (next)`;
@@ -132,7 +132,7 @@ export class MessageModel {
   messageFor(taker, byMs = this.nowMs()) {
     const [first, next] = this.line(taker.key);
     if (first !== taker || next === undefined || next.key !== taker.key) return undefined;
-    return next.kind === "json" && !next.hasDied && next.due.toMs + MARGIN_MS <= byMs ? next : undefined;
+    return next.kind === "json" && !next.hasDied && next.due.toMs <= byMs ? next : undefined;
   }
 
   /** From the start of its taker's wait, the server may then take a message at any time. */
@@ -149,7 +149,7 @@ export class MessageModel {
     const nowMs = this.nowMs();
     return this.jobs.filter((job) => {
       if (job.state !== "waiting" || this.line(job.key)[0] !== job || this.isPaused(job)) return false;
-      if (job.sleepsUntilMs === undefined) return job.due.toMs + MARGIN_MS <= nowMs;
+      if (job.sleepsUntilMs === undefined) return job.due.toMs <= nowMs;
       return job.sleepsUntilMs + MARGIN_MS <= nowMs || this.messageFor(job) !== undefined;
     });
   }
@@ -212,7 +212,7 @@ export class MessageModel {
   }
 
   noteTimeout(taker, wait) {
-    const message = this.messageFor(taker, wait.untilMs);
+    const message = this.messageFor(taker, wait.untilMs - MARGIN_MS);
     if (message !== undefined) fail(LAWS.timeout, `${wait.name} of ${taker.name} has timed out before ${message.name}`);
   }
 }

@@ -2,6 +2,7 @@
 import { formatRef, refPrefixOf } from "../../../../../src/wire/jobs.ts";
 import { QueueApi, succeeded } from "../api.ts";
 import { expectEqual, fail } from "../difference.ts";
+import { MARGIN_MS } from "./rules.ts";
 
 const BODIES = {
   json: (name) => JSON.stringify({ text: name }),
@@ -78,7 +79,8 @@ export const SENDER_STEPS = {
       delayMs,
       output: true,
     });
-    session.model.add({ ...job, ref, due: { fromMs: startMs + (delayMs ?? 0), toMs: session.nowMs + (delayMs ?? 0) } });
+    const toMs = delayMs === undefined ? session.nowMs : session.nowMs + delayMs + MARGIN_MS;
+    session.model.add({ ...job, ref, due: { fromMs: startMs + (delayMs ?? 0), toMs } });
   },
 
   /** Commits a row, and waits for the relay. The queue must not trim the record before the model has read it, so this needs `trim: false`. */
