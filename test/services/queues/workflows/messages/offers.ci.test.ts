@@ -1,5 +1,6 @@
 /** What a job that waits for the next job of its key is offered, and when its wait may time out. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { Offers } from "../../../../../src/services/queues/workflows/messages/offers.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { JobRequests } from "../../job-requests.ts";
 import { fillSteps, NEW_WORKER } from "../steps/failing-jobs.ts";
@@ -281,6 +282,17 @@ test("a job cannot wait for a message until all nodes are upgraded", async () =>
   await cluster.start(2, 17);
   const taker = await Taker.start(cluster);
   expect(await taker.errorOf(startOf("1"))).toMatch(/^503 a wait for the next job of a key cannot be used yet: node 2/);
+});
+
+test("the node that gets the request refuses that wait too, because an older coordinator would store it", async () => {
+  await using cluster = new PayloadCluster();
+  await cluster.start(2, 17);
+  const taker = await Taker.start(cluster);
+  using _olderCoordinator = spyOn(Offers.prototype, "beginWait").mockImplementation(() => {});
+  expect(await taker.errorOf(startOf("1"))).toStartWith("503");
+  const request = { ref: taker.ref, receipt: taker.job.receipt, from: taker.from, step: startOf("1") };
+  expect(await taker.queue.call("POST", "/steps", { requests: [request] })).toEqual({ responses: [{ status: "alone" }] });
+  expect((await taker.exchange()).steps).toEqual([]);
 });
 
 test.each([
