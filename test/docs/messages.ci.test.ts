@@ -34,9 +34,9 @@ test("a chat answers each message with the history so far", async () => {
 });
 
 test("a debounce indexes only the last change", async () => {
-  const indexed: string[] = [];
-  await run(await newOrderedQueue(), ["a", "ab", "abc"], (job) => handleChanges(job, (text) => indexed.push(text)), ["change 3"]);
-  expect(indexed).toEqual(["abc"]);
+  const indexed: number[] = [];
+  await run(await newOrderedQueue(), [1, 2, 3], (job) => handleChanges(job, (version) => indexed.push(version)), ["change 3"]);
+  expect(indexed).toEqual([3]);
 });
 
 test("a campaign restarts at a change of the cart, and an empty cart ends it", async () => {
@@ -55,7 +55,7 @@ test("a campaign restarts at a change of the cart, and an empty cart ends it", a
 
 test("a purchase is refunded if it is cancelled in time, and a late cancel runs by itself", async () => {
   const calls: string[] = [];
-  const shop = Object.fromEntries(["charge", "refund", "ship", "offerReturn"].map((name) => [name, () => calls.push(name)]));
+  const shop = Object.fromEntries(["charge", "refund", "ship", "refuseCancellation"].map((name) => [name, () => calls.push(name)]));
   const handler = (job) => handlePurchase(job, shop);
   const order = { type: "order", cents: 100 };
   const purchases = await newOrderedQueue();
@@ -63,5 +63,5 @@ test("a purchase is refunded if it is cancelled in time, and a late cancel runs 
   expect(calls.splice(0)).toEqual(["charge", "refund"]);
   await run(purchases, [order], handler, ["cancellation"]);
   await run(purchases, [{ type: "cancel" }], handler);
-  expect(calls).toEqual(["charge", "ship", "offerReturn"]);
+  expect(calls).toEqual(["charge", "ship", "refuseCancellation"]);
 });
