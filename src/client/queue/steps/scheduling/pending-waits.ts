@@ -40,6 +40,10 @@ export class PendingWaits {
     return this.#waits.map(({ operation }) => operation);
   }
 
+  get isEmpty(): boolean {
+    return this.#waits.length === 0;
+  }
+
   get dueSteps(): Operation[] {
     return this.#waits.filter(({ isDue }) => isDue).map(({ operation }) => operation);
   }
@@ -61,6 +65,7 @@ export class PendingWaits {
 
   /** Resumes the waits that have a signal or an offer, or are past their deadlines, and watches the others. Returns whether there were any. */
   resumeEnded(): boolean {
+    if (this.isEmpty) return false;
     const nowMs = this.#watchesDeadlines ? this.log.serverNowMs : Number.NEGATIVE_INFINITY;
     for (const wait of this.#waits) {
       const { operation, untilMs, isDue } = wait;
@@ -114,7 +119,7 @@ export class PendingWaits {
   /** Sets the timers for the first deadline and for the next poll, or cancels them if no wait is left. */
   #watch(): void {
     this.#deadlineTimer?.cancel();
-    if (this.#waits.length === 0) {
+    if (this.isEmpty) {
       this.#cancelPoll();
       return;
     }

@@ -13,7 +13,7 @@
  *   only runs a slow new step before the old ones.
  */
 import type { Use } from "../../../../wire/call-dependents.ts";
-import { afterMicrotasks } from "../../../core/async/after-microtasks.ts";
+import { waitOfTurns } from "../../../core/async/after-microtasks.ts";
 import { parseSuffix } from "../../children/call-names.ts";
 import { type KnownStep, type StepRecords, type StepResult, seenBy } from "../core/step-records.ts";
 import { UnstartedOperations } from "./unstarted-operations.ts";
@@ -22,7 +22,7 @@ import { UnstartedOperations } from "./unstarted-operations.ts";
  * How often `letPromisesSettle` yields. A result may pass through many layers of the program's async functions before it reaches a race or
  * the next step.
  */
-const SETTLE_ROUNDS = 8;
+const SETTLE_TURNS = 72;
 /**
  * How long the handler must start no operation before the missing ones are skipped. Skipping too early changes the winner of a race, while
  * skipping late costs only time, so the first skip waits long. After that, the code has evidently changed, and later skips wait less.
@@ -263,6 +263,4 @@ export class ResultOrder {
 }
 
 /** Lets the handler run as far as it gets without I/O or a timer. */
-export async function letPromisesSettle(): Promise<void> {
-  for (let round = 0; round < SETTLE_ROUNDS; round++) await afterMicrotasks();
-}
+export const letPromisesSettle: () => Promise<void> = /* @__PURE__ */ waitOfTurns(SETTLE_TURNS);

@@ -147,6 +147,8 @@ export class StepScheduler {
     }
     this.#pendingWaits.watchDeadlines();
     if (this.#pendingWaits.resumeEnded()) return;
+    // There is nothing to decide between plain steps.
+    if (this.#pendingWaits.isEmpty && !order.isHoldingBack) return;
     const action = nextAction({
       openOperations: this.steps.openOperations(),
       pendingWaits: this.#pendingWaits.operations,
