@@ -90,6 +90,14 @@ export function memberOf(text: string, name: string): string | undefined {
   return member;
 }
 
+/**
+ * Whether the text is exactly what `JSON.stringify` prints for the value that was parsed from it. The same then holds for each part of the
+ * value, and printing a part is ten times as fast as finding it in the text.
+ */
+export function isPrintOf(parsed: unknown, text: string): boolean {
+  return JSON.stringify(parsed) === text;
+}
+
 /** Returns the content of a member that is a string, and undefined for any other. */
 export function stringMemberOf(text: string, name: string): string | undefined {
   const member = memberOf(text, name);

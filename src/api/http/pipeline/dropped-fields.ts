@@ -5,6 +5,7 @@
 import { PicoError } from "../../../lib/errors.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
+import { CLUSTER_HEADER, NODES_HEADER } from "../../../wire/node-list.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { titleCase } from "../../../wire/schema-check.ts";
 import { EVENT_TIME_FIELD_PARAMETER, KEY_FIELD_PARAMETER } from "../../../wire/split-parameters.ts";
@@ -54,8 +55,10 @@ const FIELD_PARAMETERS: ReadonlyMap<string, string> = new Map([
   ["timefield", EVENT_TIME_FIELD_PARAMETER],
   ["timestampfield", EVENT_TIME_FIELD_PARAMETER],
 ]);
-/** `Pico-Timestamp` belongs to responses. */
-const KNOWN_HEADERS: ReadonlySet<string> = new Set(Object.values(PICO_HEADERS).filter((name) => name !== PICO_HEADERS.timestamp));
+/** These are spared the search for a typo, which is too slow for every append. `Pico-Timestamp` belongs to responses. */
+const KNOWN_HEADERS: ReadonlySet<string> = new Set(
+  [...Object.values(PICO_HEADERS), NODES_HEADER, CLUSTER_HEADER].filter((name) => name !== PICO_HEADERS.timestamp),
+);
 /** A header that is addressed to this server, or has an unmistakable name. Its group is the name without the prefix. */
 const OWN_HEADER = /^(?:(?:x[-_])?pico(?:mq)?[-_]?(.+)|(event[-_]?time))$/;
 const RECORD_HEADER = /^headers?[-_]/;

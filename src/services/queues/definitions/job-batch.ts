@@ -32,7 +32,8 @@ export async function collectResponses<Response>(
   });
   const all = Promise.all(collecting);
   await Promise.race([all, ...collecting]);
-  if (await settlesWithin(clock, all, STRAGGLER_WAIT_MS)) await all;
+  // A lone request has none to wait for, and needs no timer.
+  if (requests.length === 1 || (await settlesWithin(clock, all, STRAGGLER_WAIT_MS))) await all;
   else inBackground(all);
   return [...responses];
 }

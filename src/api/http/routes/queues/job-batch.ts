@@ -1,6 +1,6 @@
 /** What the batches of steps and of reports share. A batch has no errors for its items: a worker gets those by repeating an item alone. */
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
-import { elementsOf, membersOf } from "../../../../lib/encoding/json-text.ts";
+import { elementsOf, isPrintOf, memberOf } from "../../../../lib/encoding/json-text.ts";
 import { isPicoError } from "../../../../lib/errors.ts";
 import { JOB_BATCH_MAX } from "../../../../wire/jobs.ts";
 import { Expecting, readValue } from "../../../../wire/schemas/read-value.ts";
@@ -19,7 +19,7 @@ export function readBatch<Item extends TSchema, Request>(
   { body, text }: { readonly body: { readonly requests: readonly unknown[] }; readonly text: string },
   convert: (item: Static<Item>, text: string) => Request,
 ): (Request | null)[] {
-  const texts = elementsOf(membersOf(text).get("requests") ?? "[]");
+  const texts = isPrintOf(body, text) ? body.requests.map((item) => JSON.stringify(item)) : elementsOf(memberOf(text, "requests") ?? "[]");
   return body.requests.map((item, at) => {
     try {
       return convert(readValue(schema, item, "the request"), texts[at] ?? "{}");

@@ -67,6 +67,18 @@ test("values keep their digits, and a repeated signal is compared by all of them
   expect((await (await queue.fetch("GET", `/messages/${message.ref}/steps`)).text()).match(/9007199254740993/g)).toHaveLength(2);
 });
 
+test("each value of a batch is stored as it is written, whether or not JavaScript would print it so", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  const values = ['{"a":[1,"é",null]}', "null", "1.0", "-0", '"\\u00e9"', '{"b":1,"2":2}', '{"a":1,"a":2}', "[1, 2]"];
+  for (const [from, value] of values.entries()) {
+    const step = `{"type":"step","name":"${from}","value":${value}}`;
+    await postText(queue, "/steps", `{"requests":[{"ref":"${message.ref}","receipt":"${message.receipt}","from":${from},"step":${step}}]}`);
+  }
+  const listed = await (await queue.fetch("GET", `/messages/${message.ref}/steps`)).text();
+  expect([...listed.matchAll(/"value":(.*?),"atMs"/g)].map(([, value]) => value)).toEqual(values);
+});
+
 test.each([
   [{ type: "wait", name: "a" }, '400 the wait record "a" has no ms'],
   [{ type: "elapsed", name: "a", value: 1 }, '400 the elapsed record "a" has a value'],
