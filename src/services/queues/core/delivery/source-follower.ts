@@ -73,11 +73,14 @@ export class SourceFollower {
     return receivers.size > 0 && !limiter.isReached;
   }
 
-  async #fill(): Promise<void> {
+  /** Returns false if it has not tried to read. */
+  async #fill(): Promise<boolean> {
     const { intake, receivers } = this.deps;
-    if (this.context.ended.aborted) return;
-    // The workers may have left since the long poll began. The callback tells `fill` when to stop.
-    if (receivers.size > 0 || this.#wantsJobs) await intake.fill(() => !this.#wantsJobs);
+    // The workers may have left since the long poll began.
+    if (this.context.ended.aborted || (receivers.size === 0 && !this.#wantsJobs)) return false;
+    // The callback tells `fill` when to stop.
+    await intake.fill(() => !this.#wantsJobs);
+    return true;
   }
 
   #fillInBackground(): void {

@@ -176,10 +176,11 @@ export class MessageFinder {
 
   /** Waits until one of the streams grows, and then runs a pass. */
   async #poll(parts: readonly ReadPart[]): Promise<void> {
-    const { clock, work, ended, react } = this.context;
+    const { state, clock, work, ended, react } = this.context;
     for (const { streamId } of parts) this.#polledIds.add(streamId);
     try {
       await Promise.allSettled([this.source.longPoll(parts)]);
+      if (state.entries.takers.count === 0) return;
       await this.#joinPass();
       const hasMoved = parts.some(({ streamId, from }) => this.index.positionOf(streamId) !== from);
       if (!hasMoved) await work.except(sleep(clock, POLL_PAUSE_MS, ended));

@@ -81,6 +81,24 @@ describe.each(SOURCES)("with %s as the source", (_source, headers) => {
     expect(await drain(await queue.restart())).toEqual({ chat: ["3", "4"], otherCount: BACKLOG });
   });
 
+  test.each([0, BACKLOG])("behind %d jobs, a message that comes between two waits causes no pause", async (count) => {
+    await using cluster = new PayloadCluster();
+    const queue = await TakerRequests.create(cluster, {}, headers);
+    const taker = await queue.start();
+    await taker.beginWait(0);
+    await queue.flood(count);
+    await queue.pause(500);
+    // This starts a new long poll at the source, which outlasts the wait.
+    await queue.post({ key: "another" });
+    await queue.pause(1);
+    await taker.timeOut();
+    await queue.message(1);
+    await queue.pause(1);
+    await taker.beginWait();
+    await queue.pause(1);
+    expect(await taker.take()).toBe(1);
+  });
+
   test.each([0, BACKLOG])("a listening taker hears of its message behind %d jobs, while no receive waits", async (count) => {
     await using cluster = new PayloadCluster();
     const queue = await TakerRequests.create(cluster, {}, headers);
