@@ -141,15 +141,19 @@ async function noteDelivery(session, { ref, receipt, steps }) {
 /** Any job that is first in its line may have got a lease, which then expires. */
 async function loseReceive(session, step) {
   await session.attempt(step, "POST", "/receive", { max: 100, stepsVersion: STEPS_VERSION, leaseMs: SHORTEST_LEASE_MS });
-  await session.api.call("GET", "");
-  await session.pass(SHORTEST_LEASE_MS + LEASE_GRACE_MS);
   for (const job of session.model.jobs) job.idleWakeCount = 0;
-  await storeExpiry(session);
+  await untilExpired(session);
 }
 
-/** A queue stores the end of a lease only with its next write. Without one, a restart would bring the lease back for a few seconds. */
-function storeExpiry(session) {
-  return session.api.call("PATCH", "", { labels: { written: String(session.nowMs) } });
+/** A node that is short of memory may unload the queue meanwhile, and each load prolongs the leases. So the queue is kept in use. */
+async function untilExpired(session) {
+  const { api, model } = session;
+  const leasedCount = model.jobs.filter(({ state }) => state === "leased").length;
+  for (const startMs = session.nowMs; (await api.call("GET", "")).leased > leasedCount; await session.pass(SHORTEST_LEASE_MS)) {
+    if (session.nowMs - startMs > SHORTEST_LEASE_MS + 3 * LEASE_GRACE_MS) fail(LAWS.progress, "a lease does not expire");
+  }
+  // A queue stores the end of a lease only with its next write. Without one, a restart would bring the lease back for a few seconds.
+  await api.call("PATCH", "", { labels: { written: String(session.nowMs) } });
 }
 
 const RIVALS = {
@@ -283,9 +287,8 @@ const STEPS_OF_LEASED_JOBS = {
 
   async expire(session, job) {
     await settle(session, job, {}, "extend", { receipt: job.delivery.receipt, leaseMs: SHORTEST_LEASE_MS });
-    await session.pass(SHORTEST_LEASE_MS + LEASE_GRACE_MS);
-    await storeExpiry(session);
     job.state = "waiting";
+    await untilExpired(session);
   },
 };
 
