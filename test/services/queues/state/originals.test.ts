@@ -61,3 +61,18 @@ test.each([
   for (let count = 0; count < DUPLICATE_LINKS_MAX; count++) links.add(at(3 + count), at(1));
   expect([links.find(at(2)), links.find(at(3)), links.find(at(DUPLICATE_LINKS_MAX))]).toEqual([expected, null, at(1)]);
 });
+
+test("the rows of messages do not push out those of duplicates and ids", () => {
+  const { originals } = withDuplicates(1);
+  const last = 2 + ORIGINALS_MAX;
+  for (let offset = 2; offset <= last; offset++) originals.share(at(offset), at(0), { isTaken: true });
+  expect([originals.of(at(1)), originals.of(at(2)), originals.of(at(last))]).toEqual([at(0), null, at(0)]);
+  expect(originals.keptSince(0)).toEqual([at(0)]);
+});
+
+test("the links of messages do not push out that of a duplicate whose original may be a dead letter", () => {
+  const links = new DuplicateLinks(({ offset }) => (offset === 0 ? "unknown" : "source"));
+  links.add(at(2), at(0));
+  for (let count = 0; count < DUPLICATE_LINKS_MAX; count++) links.addTaken(at(3 + count), at(1));
+  expect([links.find(at(2)), links.find(at(3))]).toEqual([at(0), null]);
+});

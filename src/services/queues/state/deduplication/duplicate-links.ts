@@ -15,7 +15,7 @@ import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
 import type { OriginalOfDuplicate, QueueRecord } from "../format/record.ts";
 import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 
-/** At this many links, a tenth is forgotten: first the links whose originals are settled, and then the oldest. */
+/** At this many links, a tenth is forgotten, in the order that `#evict` gives. */
 export const DUPLICATE_LINKS_MAX = 50_000;
 /** How many links an eviction leaves. */
 const LINKS_AFTER_EVICTION = 0.9 * DUPLICATE_LINKS_MAX;
@@ -155,9 +155,13 @@ export class DuplicateLinks implements StateTable {
   }
 
   #evict(): void {
-    this.#evictOldest((original) => this.whereIs(original) !== "source");
-    // Messages can be far more numerous than duplicates, and only a duplicate's link keeps a parent from losing its child.
-    this.#evictOldest((_original, key) => this.#taken.has(key));
+    const mayWait = (original: JobOrigin): boolean => this.whereIs(original) === "source";
+    if (this.#taken.size > 0) {
+      this.#evictOldest((original, key) => (this.#taken.has(key) ? !mayWait(original) : this.whereIs(original) === "ended"));
+      // Messages can be far more numerous than duplicates, and their takers can be found again (`workflows/messages/forgotten-takes.ts`).
+      this.#evictOldest((_original, key) => this.#taken.has(key));
+    }
+    this.#evictOldest((original) => !mayWait(original));
     this.#evictOldest(() => true);
   }
 
