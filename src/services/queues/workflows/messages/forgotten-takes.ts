@@ -5,6 +5,7 @@
 import { formatRef, type JobOrigin, refPrefixOf } from "../../../../wire/jobs.ts";
 import type { QueueContext } from "../../core/context.ts";
 import { firstOriginOfEntry, originOfEntry } from "../../core/endings/ending-job.ts";
+import { wantsOutput } from "../../definitions/record-headers.ts";
 import { keyHashOf } from "../../state/entries/key-slots.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
 
@@ -18,9 +19,13 @@ export async function recallTaker({ state, records, queue }: QueueContext, strea
 
   const record = await records.loadOne(position);
   const taker = record === null ? null : state.entries.firstOfKey(keyHashOf(record.key));
-  const takerOrigin = taker === null ? null : originOfEntry(state, taker);
-  const takerFirst = taker === null ? null : firstOriginOfEntry(state, taker);
+  if (record === null || taker === null) return;
+  const takerOrigin = originOfEntry(state, taker);
+  const takerFirst = firstOriginOfEntry(state, taker);
   if (takerOrigin === null || takerFirst === null || !streams.exists(streams.nameOf(takerFirst))) return;
   const { waits } = await streams.summaryOf(streams.nameOf(takerFirst));
-  if (waits.hasTaken(formatRef(refPrefixOf(queue), message))) state.duplicateLinks.addTaken(message, takerOrigin);
+  if (!waits.hasTaken(formatRef(refPrefixOf(queue), message))) return;
+  state.duplicateLinks.addTaken(message, takerOrigin);
+  // Unlike the link, this outlasts the taker.
+  if (wantsOutput(record) && taker.traits?.hasOutput === true) state.originals.share(message, takerOrigin, { isTaken: true });
 }
