@@ -6,6 +6,10 @@
  */
 import { describeValue, invalidInput } from "../client/core/arguments/input.ts";
 import { type QueueMessage, SnoozeError } from "../client/index.ts";
+import { replayAllReports } from "../client/queue/core/delivered-steps.ts";
+
+/** A job whose steps have other names in each delivery would never end without this bound. */
+const UNRETRIED_STEPS_MAX = 4;
 
 /** A job of a plain or a typed queue. */
 type SteppedJob = Pick<QueueMessage, "queue" | "firstRef" | "step">;
@@ -13,11 +17,11 @@ type SteppedJob = Pick<QueueMessage, "queue" | "firstRef" | "step">;
 /** What has been done to one job, in all its deliveries. */
 interface History {
   readonly failedSteps: Set<string>;
-  /**
-   * The step that has failed last, until it starts again. No other step fails meanwhile. Otherwise a job would never end if its
-   * steps had other names in each delivery.
-   */
-  stepToRetry: string | null;
+  /** The steps that have failed, and have not started again. */
+  readonly unretriedSteps: Set<string>;
+  /** Whether the latest delivery has been made to fail. */
+  hasFailed: boolean;
+  /** Waits and calls count too. */
   hasSteps: boolean;
   hasReturned: boolean;
 }
@@ -28,7 +32,7 @@ interface History {
  * steps that never runs, and code outside steps that must not run twice.
  *
  * These failures use no attempts, have no backoff, and reach neither a `catch` nor `onError`. Nothing fails while another step's function
- * or a call is running, because that could change the winner of a race. A job without steps runs as usual.
+ * or a call is running, because that could change the winner of a race. A job without steps, waits or calls runs as usual.
  */
 export function failEachStepOnce<Job extends SteppedJob, Result>(
   handler: (job: Job) => Result | Promise<Result>,
@@ -38,7 +42,13 @@ export function failEachStepOnce<Job extends SteppedJob, Result>(
   return async (job) => {
     if (typeof job?.step !== "function") throw invalidInput("failEachStepOnce got no job with steps; use it with work, and not workBatch");
     const key = `${job.queue} ${job.firstRef}`;
-    const history = histories.get(key) ?? { failedSteps: new Set(), stepToRetry: null, hasSteps: false, hasReturned: false };
+    const history = histories.get(key) ?? {
+      failedSteps: new Set(),
+      unretriedSteps: new Set(),
+      hasFailed: false,
+      hasSteps: false,
+      hasReturned: false,
+    };
     histories.set(key, history);
     const failures = new DeliveryFailures(history);
     failures.attachTo(job as SteppedJob as QueueMessage);
@@ -58,7 +68,9 @@ class DeliveryFailures {
 
   /** Changes the job in place, because a copy would lack its private fields. */
   attachTo(job: QueueMessage): void {
-    const { step, call, callEach } = job;
+    if (this.history.hasFailed) replayAllReports(job);
+    this.history.hasFailed = false;
+    const { step, call, callEach, sleep, waitFor, next } = job;
     Object.assign(job, {
       step: (...[name, run, options]: Parameters<typeof step>) => {
         // The worker reports a step that has no function.
@@ -66,12 +78,21 @@ class DeliveryFailures {
       },
       call: (...given: Parameters<typeof call>) => this.#countCall(call.apply(job, given)),
       callEach: (...given: Parameters<typeof callEach>) => this.#countCall(callEach.apply(job, given)),
+      sleep: (...given: Parameters<typeof sleep>) => this.#noteWait(sleep.apply(job, given)),
+      waitFor: (...given: Parameters<typeof waitFor>) => this.#noteWait(waitFor.apply(job, given)),
+      next: (...given: Parameters<typeof next>) => this.#noteWait(next.apply(job, given)),
     });
   }
 
   failAfterReturn(): void {
     if (!this.history.hasSteps || this.history.hasReturned || this.#runningCount > 0) return;
     this.history.hasReturned = true;
+    this.#fail();
+  }
+
+  #fail(): never {
+    this.#hasFailed = true;
+    this.history.hasFailed = true;
     throw new SnoozeError(0);
   }
 
@@ -90,15 +111,20 @@ class DeliveryFailures {
     history.hasSteps = true;
     // Steps that start together must also start together in the next delivery.
     if (this.#hasFailed) throw new SnoozeError(0);
-    if (history.stepToRetry === name) history.stepToRetry = null;
-    if (history.failedSteps.has(name) || history.stepToRetry !== null || this.#runningCount > 0) return;
+    history.unretriedSteps.delete(name);
+    if (history.failedSteps.has(name) || history.unretriedSteps.size >= UNRETRIED_STEPS_MAX || this.#runningCount > 0) return;
     history.failedSteps.add(name);
-    history.stepToRetry = name;
-    this.#hasFailed = true;
-    throw new SnoozeError(0);
+    history.unretriedSteps.add(name);
+    this.#fail();
+  }
+
+  #noteWait<Value>(waiting: Value): Value {
+    this.history.hasSteps = true;
+    return waiting;
   }
 
   #countCall<Value>(calling: Promise<Value>): Promise<Value> {
+    this.history.hasSteps = true;
     this.#runningCount += 1;
     const noteEnd = (): void => {
       this.#runningCount -= 1;

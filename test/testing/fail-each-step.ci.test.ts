@@ -172,6 +172,37 @@ test("a job whose steps have other names in each delivery ends, and has repeated
   expect(effectCount).toBe(4);
 });
 
+test("a reader gets each report once", async () => {
+  const queue = await newQueue({ ...SCHEMAS, progress: unchecked() }, SETTINGS);
+  const job = queue.job(await queue.send(null));
+  const handler = async (job) => {
+    for (const name of ["pay", "ship"]) {
+      await job.report("working");
+      await job.step(name, () => job.report(name));
+    }
+    await job.report("done");
+  };
+  await queue.work(failEachStepOnce(handler), { untilEmpty: true });
+  const reports = [];
+  await job.result({ onProgress: (report) => reports.push(report) });
+  expect(reports).toEqual(["working", "pay", "working", "ship", "done"]);
+});
+
+test("a handler that only waits starts again after it has returned", async () => {
+  let returnCount = 0;
+  await run((job) => job.waitFor("approval", 0).then(() => ++returnCount));
+  expect(returnCount).toBe(2);
+});
+
+test("later steps fail although a failed step does not start again", async () => {
+  let count = 0;
+  await run(async (job) => {
+    if (++count === 1) await job.step("greet", () => {});
+    await job.step("pay", () => {});
+  });
+  expect(count).toBe(4);
+});
+
 test("a mistake in a step is reported as without the wrapper", async () => {
   await expect(run((job) => job.step("pay", 7))).rejects.toThrow("has a number in place of a function");
 });

@@ -219,3 +219,36 @@ def test_a_job_whose_steps_have_other_names_in_each_delivery_ends_and_has_repeat
 def test_anything_but_a_handler_is_refused():
     with pytest.raises(TypeError, match="pass a function that takes a job"):
         fail_each_step_once(None)
+
+
+def test_a_reader_gets_each_report_once(queue):
+    def handler(job):
+        for name in ("pay", "ship"):
+            job.report("working")
+            job.step(name, job.report, name)
+        job.report("done")
+
+    handle = queue.job(queue.send(None, output=True))
+    queue.work(fail_each_step_once(handler), until_empty=True, on_error=raise_error)
+    reports = []
+    handle.result(on_progress=reports.append)
+    assert reports == ["working", "pay", "working", "ship", "done"]
+
+
+def test_a_handler_that_only_waits_starts_again_after_it_has_returned(run):
+    answers = []
+    run(lambda job: answers.append(job.wait_for("approval", 0)))
+    assert answers == [None, None]
+
+
+def test_later_steps_fail_although_a_failed_step_does_not_start_again(run):
+    starts = []
+
+    def handler(job):
+        starts.append(job.ref)
+        if len(starts) == 1:
+            job.step("greet", str)
+        job.step("pay", str)
+
+    run(handler)
+    assert len(starts) == 4

@@ -6,7 +6,7 @@
  * delivery has stored, or has got the last result that was stored before this delivery. It is a repeat if the output has it
  * already (`working/known-reports.ts`).
  */
-import { acceptsReplayedReports } from "../core/delivered-steps.ts";
+import { acceptsReplayedReports, replaysAllReports } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { isWithinStepOf } from "./core/operation.ts";
 import type { StepRecords } from "./core/step-records.ts";
@@ -33,6 +33,7 @@ export class Replay {
 
   /** Whether a report that is made now may be a repeat. */
   get isReplaying(): boolean {
+    if (replaysAllReports(this.delivery.job)) return !isWithinStepOf(this.delivery);
     if (!acceptsReplayedReports(this.delivery.job) || isWithinStepOf(this.delivery)) return false;
     return this.#lastEarlierIndex === null || this.order.seen <= this.#lastEarlierIndex || this.order.hasOperationsAhead;
   }

@@ -12,7 +12,7 @@ import functools
 import inspect
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import Any, TypeVar, cast
+from typing import Any, NoReturn, TypeVar, cast
 
 from .._errors import Snooze
 from .._worker.callbacks import check_handler, is_async
@@ -22,6 +22,9 @@ from .._worker.steps.calling import StepContext
 from .._worker.steps.guard import StepGuard
 
 Handler = TypeVar("Handler", bound=Callable[..., object])
+#: A job whose steps have other names in each delivery would never end without this bound.
+UNRETRIED_STEPS_MAX = 4
+WAIT_METHODS = ("sleep", "sleep_async", "wait_for", "wait_for_async", "next", "next_async")
 
 
 def fail_each_step_once(handler: Handler) -> Handler:
@@ -32,7 +35,8 @@ def fail_each_step_once(handler: Handler) -> Handler:
     must not run twice.
 
     These failures use no attempts, have no backoff, and reach neither `except Exception` nor `on_error`. Nothing fails while another
-    step's function or a call is running, because that could change the winner of a race. A job without steps runs as usual.
+    step's function or a call is running, because that could change the winner of a race. A job without steps, waits or calls runs
+    as usual.
     """
     check_handler("the handler of fail_each_step_once", handler)
     histories: dict[tuple[str, str], _History] = {}
@@ -63,9 +67,11 @@ class _History:
     """What has been done to one job, in all its deliveries."""
 
     failed_steps: set[str] = dataclasses.field(default_factory=set)
-    #: The step that has failed last, until it starts again. No other step fails meanwhile. Otherwise a job would never end if its steps
-    #: had other names in each delivery.
-    step_to_retry: str | None = None
+    #: The steps that have failed, and have not started again.
+    unretried_steps: set[str] = dataclasses.field(default_factory=set)
+    #: Whether the latest delivery has been made to fail.
+    has_failed: bool = False
+    #: Waits and calls count too.
     has_steps: bool = False
     has_returned: bool = False
 
@@ -94,13 +100,23 @@ class _DeliveryFailures:
             call_async=self._counting_async(job.call_async),
             call_each_async=self._counting_async(job.call_each_async),
         )
+        vars(job).update({name: self._noting_wait(getattr(job, name)) for name in WAIT_METHODS})
+        # After a real failure, its record tells the worker which reports may be repeats. These failures have none.
+        if self._history.has_failed:
+            vars(job).update(_is_replaying=lambda: job._reporting_step() is None)
+        self._history.has_failed = False
 
     def fail_after_return(self) -> None:
         history = self._history
         with self._lock:
             if history.has_steps and not history.has_returned and self._running_count == 0:
                 history.has_returned = True
-                raise Snooze(0)
+                self._fail()
+
+    def _fail(self) -> NoReturn:
+        self._has_failed = True
+        self._history.has_failed = True
+        raise Snooze(0)
 
     @contextlib.contextmanager
     def failing_or_running(self, name: str) -> Iterator[None]:
@@ -116,17 +132,24 @@ class _DeliveryFailures:
         # Steps that start together must also start together in the next delivery.
         if self._has_failed:
             raise Snooze(0)
-        if history.step_to_retry == name:
-            history.step_to_retry = None
-        if name not in history.failed_steps and history.step_to_retry is None and self._running_count == 0:
+        history.unretried_steps.discard(name)
+        if name not in history.failed_steps and len(history.unretried_steps) < UNRETRIED_STEPS_MAX and self._running_count == 0:
             history.failed_steps.add(name)
-            history.step_to_retry = name
-            self._has_failed = True
-            raise Snooze(0)
+            history.unretried_steps.add(name)
+            self._fail()
+
+    def _noting_wait(self, method: Callable[..., object]) -> Callable[..., object]:
+        @functools.wraps(method)
+        def wait(*args: Any, **kwargs: Any) -> object:
+            self._history.has_steps = True
+            return method(*args, **kwargs)
+
+        return wait
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[None]:
         with self._lock:
+            self._history.has_steps = True
             self._running_count += 1
         try:
             yield
