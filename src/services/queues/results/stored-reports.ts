@@ -61,7 +61,7 @@ export async function readStoredReports(output: OpenedJobStream): Promise<Stored
 class DigestList {
   readonly digests: string[] = [];
   readonly #numbersByDigest = new Map<string, number[]>();
-  /** What the latest delivery has repeated by number. */
+  /** What the latest delivery has repeated by number. The ranges do not overlap. */
   #repeated: readonly ReportRange[] = [];
   /** For the digests whose values the latest delivery has stored, how many numbers it has not used. */
   readonly #unusedCounts = new Map<string, number>();
@@ -71,7 +71,7 @@ class DigestList {
   }
 
   addDelivery({ reports, repeated }: Delivery): void {
-    this.#repeated = repeated;
+    this.#repeated = withoutOverlaps(repeated);
     this.#unusedCounts.clear();
     for (const { digest, isRepeat } of reports) {
       const unusedCount = this.#unusedCountOf(digest);
@@ -85,8 +85,8 @@ class DigestList {
   }
 
   #unusedCountOf(digest: string): number {
-    const isUnused = (number: number): boolean => !this.#repeated.some(({ from, to }) => from <= number && number < to);
-    return this.#unusedCounts.get(digest) ?? this.#numbersByDigest.get(digest)?.filter(isUnused).length ?? 0;
+    const numbers = this.#numbersByDigest.get(digest) ?? [];
+    return this.#unusedCounts.get(digest) ?? numbers.length - countWithin(numbers, this.#repeated);
   }
 
   #add(digest: string): void {
@@ -96,6 +96,31 @@ class DigestList {
     this.#numbersByDigest.set(digest, numbers);
     this.digests.push(digest);
   }
+}
+
+function withoutOverlaps(ranges: readonly ReportRange[]): ReportRange[] {
+  const disjoint: ReportRange[] = [];
+  for (const { from, to } of ranges.filter(({ from, to }) => from < to).sort((left, right) => left.from - right.from)) {
+    const start = Math.max(from, disjoint.at(-1)?.to ?? from);
+    if (start < to) disjoint.push({ from: start, to });
+  }
+  return disjoint;
+}
+
+/** The numbers ascend. A constant report has one for each round of a loop, so they are searched and not visited. */
+function countWithin(numbers: readonly number[], ranges: readonly ReportRange[]): number {
+  return ranges.reduce((count, { from, to }) => count + countBelow(numbers, to) - countBelow(numbers, from), 0);
+}
+
+function countBelow(numbers: readonly number[], limit: number): number {
+  let low = 0;
+  let high = numbers.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((numbers[middle] ?? limit) < limit) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /** Returns the latest checkpoint, the deliveries since then, and the length of their events in characters. */
