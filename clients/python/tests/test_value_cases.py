@@ -18,7 +18,7 @@ from datetime import datetime, timezone
 from decimal import Decimal
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 
 from picomq_client import JobError, NewJob, PermanentError, RetryLater, StepError, StoredError
 from picomq_client._http.messages import Request
@@ -32,13 +32,22 @@ class Model(BaseModel):
     id: int
 
 
+class Attachment(BaseModel):
+    file_name: str = Field(alias="fileName")
+    content: bytes
+
+
+class Mail(BaseModel):
+    files: list[Attachment]
+
+
 def error_with(error, **attributes):
     for name, value in attributes.items():
         setattr(error, name, value)
     return error
 
 
-CLASSES = (Decimal, JobError, Model, PermanentError, RetryLater, StepError, StoredError)
+CLASSES = (Attachment, Decimal, JobError, Mail, Model, PermanentError, RetryLater, StepError, StoredError)
 NAMES = {each.__name__: each for each in (*CLASSES, datetime, error_with, make_dataclass, math, timezone)}
 
 
@@ -122,8 +131,17 @@ def with_part(row, replace):
     return root[0]
 
 
+def mark_in_result(error):
+    return error if error["name"] == "JobError" else {**error, "picoError": True}
+
+
+def mark_in_step(error):
+    return {**error, "picoError": True, **({"permanent": True} if error["name"] == "PermanentError" else {})}
+
+
 def assert_is_read(value, row):
-    expected = with_part(row, lambda part: bytes(part["data"])) if row.get("restores") == "bytes" else row["stored"]
+    replace = {"bytes": lambda part: bytes(part["data"]), "error": mark_in_result}.get(row.get("restores"))
+    expected = row["stored"] if replace is None else with_part(row, replace)
     assert value == expected
     # An int equals a float.
     assert not isinstance(value, list) or list(map(type, value)) == list(map(type, expected))
@@ -132,7 +150,7 @@ def assert_is_read(value, row):
 def assert_is_restored_error(value, row):
     error = part_of(value, row.get("at", []))
     members = dict(part_of(row["stored"], row.get("at", [])))
-    assert type(error) is NAMES.get(members.pop("name"), StoredError)
+    assert isinstance(error, NAMES.get(members.pop("name"), StoredError))
     assert str(error) == members.pop("message")
     assert getattr(error.__cause__, "message", None) == members.pop("cause", {}).get("message")
     assert {name: getattr(error, name) for name in members} == members
@@ -160,7 +178,7 @@ def test_a_value_comes_from_a_step_in_the_first_delivery_and_in_a_replay(run, ro
     assert len(values) == 2
     for value in values:
         (assert_is_restored_error if is_error else assert_is_read)(value, row)
-    assert record.value == (with_part(row, lambda error: {**error, "picoError": True}) if is_error else row["stored"])
+    assert record.value == (with_part(row, mark_in_step) if is_error else row["stored"])
 
 
 @each_case("values", "stored")
@@ -241,13 +259,13 @@ def test_a_parent_gets_the_result_of_a_child_that_returns_the_exceptions_of_its_
         return await asyncio.gather(job.step_async("pay", int, 7), fail_step(job, "ship"), return_exceptions=True)
 
     cause = {"name": "PermanentError", "message": "ship has failed"}
-    error = {"name": "StepError", "message": "ship has failed", "step": "ship", "attempts": 1, "cause": cause}
+    error = {"name": "StepError", "message": "ship has failed", "step": "ship", "attempts": 1, "cause": cause, "picoError": True}
     assert run_parent(call_child, child).result() == [7, error]
 
 
 @needs_groups
-@pytest.mark.parametrize(("is_in_step", "failed_step"), [(False, "sea"), (True, "ship")])
-def test_a_group_of_failed_steps_is_not_retried(run, is_in_step, failed_step):
+@pytest.mark.parametrize("is_in_step", [False, True])
+def test_a_group_of_failed_steps_is_not_retried(run, is_in_step):
     attempts = []
 
     async def any_of(job):
@@ -256,7 +274,7 @@ def test_a_group_of_failed_steps_is_not_retried(run, is_in_step, failed_step):
         raise evaluate("ExceptionGroup")("no carrier", errors)
 
     status = run(lambda job: job.step_async("ship", any_of, job) if is_in_step else any_of(job)).describe()
-    assert (status.state, status.failed_step, attempts) == ("dead", failed_step, [1])
+    assert (status.state, status.failed_step, attempts) == ("dead", "sea", [1])
     assert "air has failed; sea has failed" in status.error
 
 
@@ -279,6 +297,40 @@ def test_a_group_of_permanent_errors_for_a_whole_batch_is_an_ordinary_failure(cr
     queue.send_many([1, 2])
     queue.work_batch(handler, size=2, until_empty=True)
     assert queue.describe().dead == 0
+
+
+@needs_groups
+def test_a_step_passes_on_a_group_of_failures_so_a_redrive_runs_the_inner_steps_again(create_queue):
+    async def any_of(job, step):
+        ends = await asyncio.gather(step(job, "air"), step(job, "sea"), return_exceptions=True)
+        if "shipped" not in ends:
+            raise evaluate("ExceptionGroup")("no carrier", ends)
+        return "shipped"
+
+    def work(step):
+        queue.work(lambda job: job.step_async("ship", any_of, job, step), until_empty=True)
+
+    queue = create_queue()
+    handle = queue.job(queue.send(None, output=True))
+    work(fail_step)
+    handle.redrive()
+    work(lambda job, name: job.step_async(name, str, "shipped"))
+    assert handle.result() == "shipped"
+
+
+def test_a_permanent_error_from_the_value_of_a_step_is_still_permanent(run):
+    def handler(job):
+        raise job.step("try", evaluate, "PermanentError('no route')")
+
+    status = run(handler).describe()
+    assert (status.state, status.attempts) == ("dead", 1)
+
+
+def test_the_bytes_within_the_value_of_a_step_can_be_passed_on_to_a_child(run_parent):
+    def parent(job, children):
+        return job.call("child", children, job.step("load", lambda: {"file": b"\xff"}))
+
+    assert run_parent(parent, lambda child: child.json()["file"]["data"]).result() == [255]
 
 
 def test_a_call_takes_the_options_of_a_send_with_output(run_parent):

@@ -1,6 +1,6 @@
 /** Replaces values within valid JSON, and leaves the rest of its text as it is. */
 
-import { CLOSE_BRACE, COLON, QUOTE } from "./ascii.ts";
+import { CLOSE_BRACE, COLON, OPEN_BRACE, QUOTE } from "./ascii.ts";
 import { unquote, visitMembers } from "./json-text.ts";
 import { END, JsonTokens } from "./json-tokens.ts";
 
@@ -32,6 +32,31 @@ export function visitObjects(text: string, names: readonly string[], visit: (str
     }
     previous = token;
   }
+}
+
+/** Returns the ranges of the objects, at any depth, in which the named member is true. One within another is left out. */
+export function findMarkedObjects(text: string, mark: string): TextRange[] {
+  const tokens = new JsonTokens(text);
+  const open: { readonly start: number; isMarked: boolean }[] = [];
+  const found: TextRange[] = [];
+  let lastString: TextRange = { start: 0, end: 0 };
+  let previous = END;
+  for (let token = tokens.next(); token !== END; token = tokens.next()) {
+    const object = open.at(-1);
+    if (token === OPEN_BRACE) open.push({ start: tokens.start, isMarked: false });
+    else if (token === QUOTE) lastString = { start: tokens.start, end: tokens.end };
+    else if (token === CLOSE_BRACE) {
+      open.pop();
+      if (object?.isMarked) {
+        while ((found.at(-1)?.start ?? -1) > object.start) found.pop();
+        found.push({ start: object.start, end: tokens.end });
+      }
+    } else if (object !== undefined && previous === COLON && text.startsWith("true", tokens.start)) {
+      object.isMarked ||= unquote(text.slice(lastString.start, lastString.end)) === mark;
+    }
+    previous = token;
+  }
+  return found;
 }
 
 /** Returns the object with another JSON text as the value of this member. */

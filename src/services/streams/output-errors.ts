@@ -9,9 +9,9 @@
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { replaceRanges, type TextRange, visitObjects, withMember } from "../../lib/encoding/json-objects.ts";
+import { findMarkedObjects, replaceRanges, type TextRange, visitObjects, withMember } from "../../lib/encoding/json-objects.ts";
 import { isJson, memberOf, membersOf, stringMemberOf } from "../../lib/encoding/json-text.ts";
-import { HIDDEN_ERROR, RESULT_ERROR_MEMBER } from "../../wire/jobs.ts";
+import { ERROR_MARK, HIDDEN_ERROR, RESULT_ERROR_MEMBER } from "../../wire/jobs.ts";
 import { PageRewriter } from "./rewritten-page.ts";
 import type { ReadPage } from "./stream-service.ts";
 
@@ -23,8 +23,11 @@ export interface ErrorAccess {
 
 const CHILD_ERROR_NAME = "JobError";
 /** An event with an error has one of these strings. Most have none, and searching for them is much faster than parsing. */
-const ERROR_STRINGS = ["dead", RESULT_ERROR_MEMBER, "traceback", "worker", CHILD_ERROR_NAME].map((text) => JSON.stringify(text));
+const ERROR_STRINGS = ["dead", RESULT_ERROR_MEMBER, ERROR_MARK, "traceback", "worker", CHILD_ERROR_NAME].map((text) =>
+  JSON.stringify(text),
+);
 const HIDDEN_DEATH = JSON.stringify({ type: "dead", error: HIDDEN_ERROR });
+const HIDDEN_VALUE = JSON.stringify({ name: "Error", message: HIDDEN_ERROR, [ERROR_MARK]: true });
 const HIDDEN_TEXT = JSON.stringify("the queue hides errors, so see the worker's log");
 const utf8Decoder = new TextDecoder();
 
@@ -51,7 +54,12 @@ export function withoutErrors(event: string): string {
   if (type === "dead") return HIDDEN_DEATH;
   const report = type === "progress" ? memberOf(event, "value") : undefined;
   const shown = report === undefined ? null : hideClientsReport(report);
-  return withoutChildErrors(shown === null ? event : withMember(event, "value", shown));
+  return withoutChildErrors(withoutMarkedErrors(shown === null ? event : withMember(event, "value", shown)));
+}
+
+/** Replaces each error within a result or a report whole. Its code and its causes may say as much as its message. */
+function withoutMarkedErrors(event: string): string {
+  return replaceRanges(event, findMarkedObjects(event, ERROR_MARK), HIDDEN_VALUE);
 }
 
 /** Returns what is shown of a report that a client library has made by itself, or null if the report is a handler's own. */

@@ -3,7 +3,7 @@
  * clients store the same records. `typescript` and `python` are expressions, and a case lacks one if that language has no such value.
  *
  * - A value has the JSON that is `stored`, or the `problem` for which it is refused. `restores` says what the part at the path `at` is when
- *   it is read. Bytes are restored everywhere, and errors only in a step's value.
+ *   it is read. Bytes are restored everywhere, and errors only in a step's value. `stored` leaves out the marks of an error.
  * - An error has the number of `attempts` that it uses out of two, and a part of the dead letter's `text`.
  * - A duration has the milliseconds that it becomes as a `delay` or a backoff, as a sleep or a `wait`, and as the delay of a `retry`. With
  *   null, it is refused.
@@ -63,7 +63,10 @@ function withPart({ stored, at = [] }, replace) {
   return root.value;
 }
 
-const asRead = (row) => (row.restores === "bytes" ? withPart(row, ({ data }) => Buffer.from(data)) : row.stored);
+const markInResult = (error) => (error.name === "JobError" ? error : { ...error, picoError: true });
+const markInStep = (error) => ({ ...error, picoError: true, ...(error.name === "PermanentError" && { permanent: true }) });
+const asResult = (row) => (row.restores === "error" ? withPart(row, markInResult) : row.stored);
+const asRead = (row) => (row.restores === "bytes" ? withPart(row, ({ data }) => Buffer.from(data)) : asResult(row));
 
 function expectRestoredError(value, { stored, at = [] }) {
   const error = at.reduce((part, name) => part[name], value);
@@ -82,7 +85,7 @@ describe.each(casesOf(CASES.values.filter((row) => "stored" in row)))("%s", (_, 
     const reports = [];
     expect(await job.result({ onProgress: (report) => reports.push(report) })).toEqual(asRead(row));
     expect(reports).toEqual([asRead(row)]);
-    expect(await job.result({ parse: JSON.parse })).toEqual(row.stored);
+    expect(await job.result({ parse: JSON.parse })).toEqual(asResult(row));
   });
 
   test("is a step's value, in the first delivery and in a replay", async () => {
@@ -97,7 +100,7 @@ describe.each(casesOf(CASES.values.filter((row) => "stored" in row)))("%s", (_, 
       else expect(value).toEqual(row.typescript === "undefined" ? undefined : asRead(row));
     }
     const [{ value = null }] = await job.steps();
-    expect(value).toEqual(row.restores === "error" ? withPart(row, (error) => ({ ...error, picoError: true })) : row.stored);
+    expect(value).toEqual(row.restores === "error" ? withPart(row, markInStep) : row.stored);
   });
 
   test("is a call's result, after it has been a step's value in the child", async () => {
@@ -108,6 +111,20 @@ describe.each(casesOf(CASES.values.filter((row) => "stored" in row)))("%s", (_, 
     );
     expect(results).toEqual([asRead(row)]);
   });
+});
+
+test.each(casesOf(CASES.values.filter((row) => row.restores === "error")))("%s is hidden in an output stream", async (_, row) => {
+  const make = () => evaluate(row.typescript);
+  const job = await runParent(async (job, children) => {
+    const [passedOn, stepped] = [await job.call("child", children, null), await job.step("make", make)];
+    await job.step("report", () => job.report(make()));
+    await job.report({ passedOn, stepped });
+    return [make(), passedOn, stepped];
+  }, make);
+  const output = client().stream(await job.outputStream());
+  const shown = (await Array.fromAsync(output.records(), (record) => record.text())).join();
+  expect(shown.match(/the job has failed/g)).toHaveLength(6);
+  expect(shown).not.toMatch(/no route|secret/);
 });
 
 test.each(casesOf(CASES.values.filter((row) => "problem" in row)))("%s is refused by a job, a step and a call", async (_, row) => {
@@ -171,7 +188,7 @@ describe("stored failures", () => {
     const cause = { name: "PermanentError", message: "ship has failed" };
     expect(await parent.result()).toEqual([
       { status: "fulfilled", value: 7 },
-      { status: "rejected", reason: { name: "StepError", message: "ship has failed", step: "ship", attempts: 1, cause } },
+      { status: "rejected", reason: { name: "StepError", message: "ship has failed", step: "ship", attempts: 1, cause, picoError: true } },
     ]);
   });
 
@@ -188,6 +205,28 @@ describe("stored failures", () => {
     );
     expect(await job.describe()).toMatchObject({ state: "dead", error: expect.stringContaining("air has failed; sea has failed") });
     expect(count).toBe(1);
+  });
+
+  test("a permanent error from a step's value is still permanent", async () => {
+    const job = await run(async (job) => {
+      const [{ reason }] = await job.step("try", () => Promise.allSettled([throwing("new PermanentError('no route')")()]));
+      throw reason;
+    });
+    expect(await job.describe()).toMatchObject({ state: "dead", attempts: 1 });
+  });
+
+  test("a step passes on a group of failures, so a redrive runs the inner steps again", async () => {
+    const queue = await createQueue();
+    const job = queue.job(await queue.send(null, { output: true }));
+    const shipBy = (step) => (job) => job.step("ship", () => Promise.any(["air", "sea"].map((name) => step(job, name))));
+    await queue.work(shipBy(failStep), { untilEmpty: true, onError() {} });
+    expect(["air", "sea"]).toContain((await job.describe()).failedStep);
+    await job.redrive();
+    await queue.work(
+      shipBy((job, name) => job.step(name, () => "shipped")),
+      { untilEmpty: true },
+    );
+    expect(await job.result()).toBe("shipped");
   });
 
   test("the dead letter of a group names the step that has failed last", async () => {
@@ -212,6 +251,14 @@ describe("stored failures", () => {
     await queue.workBatch(handler, { size: 2, untilEmpty: true, onError() {} });
     expect((await queue.describe()).dead).toBe(0);
   });
+});
+
+test("the bytes within a step's value can be passed on to a child", async () => {
+  const parent = await runParent(
+    async (job, children) => job.call("child", children, await job.step("load", () => ({ file: Buffer.from([255]) }))),
+    (child) => child.json().file.data,
+  );
+  expect(await parent.result()).toEqual([255]);
 });
 
 test("a call takes the options of a send with output", async () => {

@@ -13,13 +13,14 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from ._lazy_text import is_lazy_text, resolve_keys, resolve_text
+from ._model_bytes import dump_with_binary_fields
 from ._model_json_fields import with_json_fields_as_text
 from ._model_losses import first_loss, is_not_finite, is_secret, with_nulls
 from ._value_paths import Path, describe, find
 
 #: A JSON object from the server.
 Document = dict[str, Any]
-#: Returns the JSON form of a part that would otherwise be rejected, or None.
+#: Returns the JSON form of a part, or None to leave it to the usual rules.
 ConvertOther = Callable[[object], Document | None]
 #: Their arrays and numbers lose nothing as lists. A Series of pandas would lose its labels.
 ARRAY_PACKAGES = ("numpy", "torch")
@@ -90,6 +91,9 @@ class _Converter:
 
     def _to_plain(self, value: object) -> object:
         """Converts the common types that the `json` module does not know. They are read back as the plain value."""
+        # This comes first, because an exception may also be a dataclass or a mapping.
+        if self._convert_other is not None and (converted := self._convert_other(value)) is not None:
+            return converted
         if isinstance(value, datetime.date | datetime.time):
             # The missing date of pandas is a `datetime`, and like NaN differs from itself.
             if value != value:
@@ -111,8 +115,6 @@ class _Converter:
             if id(value) not in self._dumps:
                 self._dumps[id(value)] = (value, self._dump_model(value))
             return self._dumps[id(value)][1]
-        if self._convert_other is not None and (converted := self._convert_other(value)) is not None:
-            return converted
         if is_secret(value):
             # No serializer applies to a secret outside a model, even in a Pydantic dataclass.
             remedy = "leave it out, or pass its get_secret_value()"
@@ -123,8 +125,15 @@ class _Converter:
         raise TypeError(f"{describe(self._path_of(value))} of type {type(value).__name__} cannot be encoded as JSON; {remedy}")
 
     def _dump_model(self, model: Any) -> object:
-        # A Pydantic model reads its fields by their aliases, so it must write them that way too.
-        dumped = model.model_dump(mode="json", by_alias=True)
+        try:
+            # A Pydantic model reads its fields by their aliases, so it must write them that way too.
+            return self._checked_dump(model, model.model_dump(mode="json", by_alias=True))
+        except UnicodeDecodeError:
+            if self._convert_other is None or not hasattr(type(model), "model_fields"):
+                raise
+        return dump_with_binary_fields(model, lambda dumped: self._checked_dump(model, dumped))
+
+    def _checked_dump(self, model: Any, dumped: object) -> object:
         if self.loss is None and (loss := first_loss(model, dumped)) is not None:
             self.loss = f"{describe(self._path_of(model) + loss.path)} {loss.problem}"
         return with_json_fields_as_text(model, dumped if self.loss is None else with_nulls(dumped))

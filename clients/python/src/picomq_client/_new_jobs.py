@@ -10,10 +10,10 @@ from datetime import datetime
 from typing import Any
 
 from ._durations import DELAY_MAX, Seconds, checked_seconds, to_milliseconds
-from ._json import encode_json
 from ._lazy_text import resolve_text
 from ._new_records import Binary, Headers, encode_record, header_list
 from ._priority import priority_headers
+from ._stored_bytes import encode_with_bytes
 
 #: Adds the headers of the current trace to a dict.
 Inject = Callable[[dict[str, str]], object]
@@ -70,7 +70,7 @@ def with_options(value: object, options: NewJob) -> NewJob:
 
 
 def job_body(job: NewJob) -> bytes:
-    return bytes(job.value) if isinstance(job.value, Binary) else encode_json(job.value)
+    return bytes(job.value) if isinstance(job.value, Binary) else encode_with_bytes(job.value)
 
 
 def job_headers(job: NewJob, inject: Inject | None) -> list[tuple[str, str | bytes | None]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ._json import Document
+from ._json import Document, encode_json
 
 #: No value of this size can be stored, and converting it would take many times its memory.
 BYTES_MAX = 4 * 1024 * 1024
@@ -15,6 +15,15 @@ def bytes_to_document(data: bytes) -> Document:
     if len(data) > BYTES_MAX:
         raise TypeError(f"{len(data)} bytes cannot be encoded as JSON; store them elsewhere, and return a reference")
     return {"type": "Buffer", "data": list(data)}
+
+
+def encode_with_bytes(value: object) -> bytes:
+    """Encodes a body or a signal. It may pass on a result or a step's value, so its bytes get the stored form again, as in TypeScript."""
+    return encode_json(value, convert_bytes)
+
+
+def convert_bytes(part: object) -> Document | None:
+    return bytes_to_document(bytes(part)) if isinstance(part, bytes | bytearray | memoryview) else None
 
 
 def restore_bytes(value: object, restore_other: Callable[[Document], object] = lambda _: None) -> Any:

@@ -6,7 +6,7 @@
  * pass this form to `Buffer.from`.
  */
 import { MIB } from "../../../lib/units.ts";
-import type { StoredError } from "../../../wire/jobs.ts";
+import { ERROR_MARK, type StoredError } from "../../../wire/jobs.ts";
 import { invalidInput, isError, isPlainObject } from "../../core/arguments/input.ts";
 import { JobError } from "./job-error.ts";
 import { StepError } from "./step-error.ts";
@@ -19,6 +19,8 @@ export type Members = Record<string, unknown>;
 
 /** Converts the members that such a value may have, although a body may not. */
 export function toReturnedMember(holder: object, member: unknown, name: string): unknown {
+  const error = errorAt(holder, member, name);
+  if (error !== undefined) return fromError(error);
   if (typeof member === "bigint") return String(member);
   if (typeof member === "object" && member !== null) return Array.isArray(member) || isPlainObject(member) ? member : fromInstance(member);
   // `Promise.all` gives undefined for functions that return nothing. And a driver's result may have helper functions beside its data.
@@ -27,8 +29,21 @@ export function toReturnedMember(holder: object, member: unknown, name: string):
   return Array.isArray(holder) ? null : undefined;
 }
 
+/**
+ * Returns the error that a replacer's member is or stands for. `JSON.stringify` has already called its `toJSON`, whose result may have the
+ * stack, or a request with its credentials.
+ */
+export function errorAt(holder: object, member: unknown, name: string): Error | undefined {
+  const original = (holder as Members)[name];
+  if (isErrorInstance(original)) return original;
+  return member !== original && isErrorInstance(member) ? member : undefined;
+}
+
+function isErrorInstance(value: unknown): value is Error {
+  return typeof value === "object" && value !== null && !Array.isArray(value) && !isPlainObject(value) && isError(value);
+}
+
 function fromInstance(instance: object): unknown {
-  if (isError(instance)) return fromError(instance);
   // Unlike `instanceof`, the tag also matches a value from another realm.
   const tag: unknown = Reflect.get(instance, Symbol.toStringTag);
   if (tag !== "Uint8Array" && tag !== "ArrayBuffer") return instance;
@@ -38,10 +53,13 @@ function fromInstance(instance: object): unknown {
   return { type: "Buffer", data: Array.from(new Uint8Array(instance as ArrayBuffer)) };
 }
 
-/** A handler may return what `Promise.allSettled` or `callEach` has given it. */
+/**
+ * A handler may return what `Promise.allSettled` or `callEach` has given it. The mark lets the server hide the error from a signed URL, also
+ * after a parent has passed it on. The server knows a `JobError` by its name.
+ */
 function fromError(error: Error): object {
   if (error instanceof JobError) return { ...error, message: error.message };
-  const members = withoutStacks(toStoredError(error));
+  const members = { ...withoutStacks(toStoredError(error)), [ERROR_MARK]: true };
   return error instanceof StepError ? { ...members, step: error.step, attempts: error.attempts } : members;
 }
 

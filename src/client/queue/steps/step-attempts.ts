@@ -159,7 +159,7 @@ export class StepAttempts {
     }
 
     delivery.stepReports?.noteStepFailed(step.name);
-    const passedOn = failedSteps.recordBehind(error);
+    const passedOn = failedSteps.passedOnBy(error);
     if (passedOn !== undefined) {
       // The function has only passed another step's failure on. `onError` has had that already, and this step has not acted on it.
       const used = Math.min(this.#usedBy(step), Math.max(step.seen, passedOn.index));

@@ -23,6 +23,7 @@ TRACEBACK_CHARACTERS_MIN = 300
 SUMMARY_CHARACTERS_MIN = 150
 CAUSES_MAX = 3
 GROUP_MEMBERS_MAX = 3
+GROUP_DEPTH_MAX = 4
 CAUSE_SEPARATOR = ": "
 #: These keep a request below the server's limit, even if JSON escapes every character of the errors.
 OUTCOMES_MAX = 1000
@@ -32,6 +33,9 @@ PACKAGE_DIRECTORY = str(Path(__file__).parent.parent)
 FRAME = re.compile(r"^ +at .*", re.MULTILINE)
 #: These stored names explain nothing.
 UNSHOWN_NAMES = ("Error", "PermanentError", "RetryLater", "RetryLaterError")
+
+#: The exception groups whose members are being described, outermost first.
+Groups = tuple[BaseException, ...]
 
 
 @dataclass(frozen=True)
@@ -92,19 +96,22 @@ def describe_failure(error: BaseException, note: str | None = None) -> str:
     return "\n".join([summary, *notes, *frames])[:ERROR_CHARACTERS_MAX].encode("utf-8", "replace").decode()
 
 
-def describe_causes(error: BaseException, characters_max: int = ERROR_CHARACTERS_MAX) -> str:
+def describe_causes(error: BaseException, characters_max: int = ERROR_CHARACTERS_MAX, groups: Groups = ()) -> str:
     chain = [error]
-    while len(chain) <= CAUSES_MAX and (cause := cause_of(chain[-1])) is not None:
+    while len(chain) <= CAUSES_MAX and (cause := cause_of(chain[-1], groups)) is not None:
         chain.append(cause.cause if isinstance(cause, StepError) else cause)
     return _join_within([summarize(link) for link in chain], characters_max)
 
 
-def cause_of(error: BaseException) -> BaseException | None:
+def cause_of(error: BaseException, groups: Groups = ()) -> BaseException | None:
     """The message of an exception group does not say what has failed. So the text of its first members stands in for a cause."""
     members = members_of(error)[:GROUP_MEMBERS_MAX]
     if error.__cause__ is not None or not members:
         return error.__cause__
-    texts = [describe_causes(member.cause if isinstance(member, StepError) else member) for member in members]
+    # A member may have its own group as its cause, as after `raise group.exceptions[0] from group`.
+    if len(groups) >= GROUP_DEPTH_MAX or any(group is error for group in groups):
+        return None
+    texts = [describe_causes(member.cause if isinstance(member, StepError) else member, groups=(*groups, error)) for member in members]
     return StoredError("; ".join(texts), name="Error")
 
 

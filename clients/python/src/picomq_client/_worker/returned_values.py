@@ -7,13 +7,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from .._errors import JobError, StepError
+from .._errors import JobError, PermanentError, StepError, StoredError
 from .._json import Document, encode_json
-from .._stored_bytes import bytes_to_document, restore_bytes
+from .._stored_bytes import convert_bytes, restore_bytes
 from .steps.stored_errors import error_from_document, error_to_document
 
-#: Marks an exception in a step's value. The handler must get an exception again, or it would take a failure in a list for a result.
+#: Marks an exception within a value, so that the server can hide it from a signed URL, and a step can return an exception again.
 ERROR_MARK = "picoError"
+
+
+class _StoredPermanentError(StoredError, PermanentError):
+    """A `PermanentError` from a step's value. It is still permanent if the handler raises it."""
 
 
 def encode_returned(value: object) -> bytes:
@@ -30,30 +34,38 @@ def restore_step_value(value: object) -> Any:
 
 
 def _to_document(part: object) -> Document | None:
-    if isinstance(part, bytes | bytearray | memoryview):
-        return bytes_to_document(bytes(part))
     # A handler may return what `call_each` has given it, or `asyncio.gather` with `return_exceptions`.
+    # The server knows a `JobError` by its name, so a result needs no mark for it.
     if isinstance(part, JobError):
         members = {"name": "JobError", "message": str(part), "reason": part.reason, "outcome": part.outcome, "child": part.child}
         return {name: member for name, member in members.items() if member is not None}
     if not isinstance(part, BaseException):
-        return None
+        return convert_bytes(part)
     # A result often goes on to a user, who should not see the program's files.
-    document = error_to_document(part, with_stack=False)
+    document = {**error_to_document(part, with_stack=False), ERROR_MARK: True}
     return {**document, "step": part.step, "attempts": part.attempts} if isinstance(part, StepError) else document
 
 
 def _to_marked_document(part: object) -> Document | None:
     document = _to_document(part)
-    return {**document, ERROR_MARK: True} if document is not None and isinstance(part, BaseException) else document
+    if document is None or not isinstance(part, BaseException):
+        return document
+    return {**document, ERROR_MARK: True, **({"permanent": True} if isinstance(part, PermanentError) else {})}
 
 
 def _restore_error(document: Document) -> Exception | None:
-    if document.get(ERROR_MARK) is not True:
+    """The handler must get an exception again, or it would take a failure in a list for a result. Other data may have the mark too."""
+    if document.get(ERROR_MARK) is not True or not _is_stored_error(document):
         return None
     if "reason" in document:
         return JobError(document["message"], reason=document["reason"], outcome=document.get("outcome"), child=document.get("child"))
     if "step" in document:
         cause = error_from_document(document.get("cause", document))
-        return StepError(document["message"], step=document["step"], attempts=document["attempts"], cause=cause)
-    return error_from_document(document)
+        return StepError(document["message"], step=document["step"], attempts=document.get("attempts", 1), cause=cause)
+    return error_from_document(document, _StoredPermanentError if document.get("permanent") is True else StoredError)
+
+
+def _is_stored_error(value: object) -> bool:
+    if not isinstance(value, dict) or not isinstance(value.get("name"), str) or not isinstance(value.get("message"), str):
+        return False
+    return "cause" not in value or _is_stored_error(value["cause"])

@@ -3,22 +3,24 @@
  * rejecting its value makes the job a dead letter. So a value is rejected only if it is too large, or if JSON would misrepresent it.
  */
 
+import { isObject } from "../../../../lib/encoding/json-value.ts";
 import { utf8LengthOf } from "../../../../lib/encoding/utf8-length.ts";
-import { STEP_VALUE_BYTES_MAX, type StoredError } from "../../../../wire/jobs.ts";
-import { isError, isPlainObject } from "../../../core/arguments/input.ts";
+import { ERROR_MARK, STEP_VALUE_BYTES_MAX, type StoredError } from "../../../../wire/jobs.ts";
+import { isPlainObject } from "../../../core/arguments/input.ts";
 import { formatJson } from "../../../core/arguments/json-input.ts";
 import { isStreamError } from "../../../core/errors/stream-error.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import { errorText } from "../../core/error-text.ts";
 import { JobError } from "../../core/job-error.ts";
-import { type Members, restoreReturned, toReturnedMember } from "../../core/returned-values.ts";
+import { PermanentError } from "../../core/message.ts";
+import { errorAt, type Members, restoreReturned, toReturnedMember } from "../../core/returned-values.ts";
 import { fromStoredError, StepError } from "../../core/step-error.ts";
 import { permanentStepError } from "../core/step-checks.ts";
 import { lostGettersWarning } from "../core/step-warnings.ts";
 
 const PROBLEM = "has run, but its value cannot be stored";
-/** Marks an error in a step's value. The handler must get an error again, or it would take a failure in a list for a result. */
-const ERROR_MARK = "picoError";
+
+type ErrorDetails = Partial<Pick<StepError, "step" | "attempts"> & Pick<JobError, "reason" | "outcome" | "child"> & { permanent: boolean }>;
 
 export class StepValues {
   /** The prototypes that have been searched for getters, so that a worker warns of each class once. */
@@ -32,9 +34,11 @@ export class StepValues {
     try {
       json = formatJson(value, (holder, member, memberName) => {
         const converted = toReturnedMember(holder, member, memberName);
-        if (!isInstance(member)) return converted;
-        if (converted === member) lostGetters.push(...this.#gettersIfNewClass(member));
-        return isError(member) ? { ...(converted as Members), [ERROR_MARK]: true } : converted;
+        const error = errorAt(holder, member, memberName);
+        if (error !== undefined)
+          return { ...(converted as Members), [ERROR_MARK]: true, ...(error instanceof PermanentError && { permanent: true }) };
+        if (isInstance(member) && converted === member) lostGetters.push(...this.#gettersIfNewClass(member));
+        return converted;
       });
     } catch (error) {
       throw permanentStepError(name, `${PROBLEM}: ${isStreamError(error) ? error.message : errorText(error)}`);
@@ -65,13 +69,19 @@ export function restoreStepValue(value: unknown): unknown {
   return restoreReturned(value, restoreError);
 }
 
+/** The handler must get an error again, or it would take a failure in a list for a result. Other data may have the mark by chance. */
 function restoreError(members: Members): Error | undefined {
-  if (members[ERROR_MARK] !== true) return undefined;
-  const stored = members as unknown as StoredError &
-    Partial<Pick<StepError, "step" | "attempts"> & Pick<JobError, "reason" | "outcome" | "child">>;
-  const { message, cause = stored, step, attempts = 1, reason, outcome, child } = stored;
+  if (members[ERROR_MARK] !== true || !isStoredError(members)) return undefined;
+  const { message, cause = members, step, attempts, reason, outcome, child, permanent } = members as StoredError & ErrorDetails;
   if (reason !== undefined) return new JobError({ type: reason, error: message, ...(outcome !== undefined && { outcome }) }, child);
-  return step === undefined ? fromStoredError(stored) : new StepError(step, { attempt: attempts, error: cause });
+  if (step !== undefined) return new StepError(step, { attempt: attempts ?? 1, error: cause });
+  const error = fromStoredError(members);
+  return permanent === true ? Object.setPrototypeOf(error, PermanentError.prototype) : error;
+}
+
+function isStoredError(value: unknown): value is StoredError {
+  if (!isObject(value) || typeof value.name !== "string" || typeof value.message !== "string") return false;
+  return value.cause === undefined || isStoredError(value.cause);
 }
 
 function isInstance(value: unknown): value is object {

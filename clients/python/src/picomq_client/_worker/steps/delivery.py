@@ -159,7 +159,8 @@ class Delivery:
                 is_stopped = call.options.is_stopped()
                 attempt = replace(attempt, is_last=attempt.is_last or is_final(error) or is_stopped)
                 # The error of an inner step has been reported already.
-                if not isinstance(error, StepError) and not is_stopped:
+                is_passed_on = isinstance(error, StepError) or bool(self._state.failures.passed_on_by(error))
+                if not is_passed_on and not is_stopped:
                     self.failure_reports.start(partial(report, error, attempt))
                 # Its next attempt makes these calls again.
                 self._used_names.difference_update(call.inner_names)

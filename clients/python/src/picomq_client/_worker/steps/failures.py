@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from ..._concurrency.frames import with_linked_errors
 from ..._concurrency.loops import call_on_loop
 from ..._errors import StepError
+from ..outcomes import members_of
 from .calls import Call, Result
 from .task_cancels import let_cancels_arrive
 
@@ -52,6 +53,12 @@ class Failures:
         # The error of a nested step also leads to the failures within that step.
         linked = [failure for failure in self.given if id(failure.error) in linked_ids]
         return next((failure for failure in linked if failure.error is error), linked[0] if linked else None)
+
+    def passed_on_by(self, error: BaseException) -> list[GivenFailure]:
+        """Returns the failures that a function passes on by raising this, oldest first. It is a `StepError`, or a group of them."""
+        ids = {id(member) for member in members_of(error) or [error]}
+        passed = [failure for failure in self.given if id(failure.error) in ids]
+        return passed if {id(failure.error) for failure in passed} == ids else []
 
     def take_errors(self) -> list[BaseException]:
         errors = [*(failure.error for failure in self.given), *(error for _, error in self._raised)]

@@ -154,11 +154,12 @@ def _may_lose_in_replay(state: DeliveryState, step: Call) -> bool:
 def store_failure(state: DeliveryState, step: Call, error: BaseException, attempt: int, *, is_last: bool) -> None:
     used = state.used_by(step)
     # A function that only passes another step's failure on has not acted on it.
-    if (passed := state.failures.behind(error)) is not None and passed.error is error:
-        used = min(used, max(step.seen, passed.call.place))
+    if passed := state.failures.passed_on_by(error):
+        used = min(used, max(step.seen, min(failure.call.place for failure in passed)))
     if is_last:
         state.failed_names.add(step.name)
-        store(state, step, "failed", value=encode_json(stored_errors.failed_value(attempt, error)), used=encode_json(used))
+        origin = passed[-1].error._origin if passed else None
+        store(state, step, "failed", value=encode_json(stored_errors.failed_value(attempt, error, origin)), used=encode_json(used))
         return
     value = stored_errors.retry_value(attempt, error, step.options.backoff_milliseconds())
     delay = {"ms": encode_json(to_milliseconds(error.delay))} if isinstance(error, RetryLater) else {}

@@ -16,10 +16,12 @@ def retry_value(attempt: int, error: BaseException, backoff_milliseconds: int | 
     return value if backoff_milliseconds is None else {**value, "backoffMs": backoff_milliseconds}
 
 
-def failed_value(attempt: int, error: BaseException) -> Document:
+def failed_value(attempt: int, error: BaseException, origin: str | None = None) -> Document:
+    """For a group of the failures of other steps, `origin` names the one that has failed last."""
     if isinstance(error, StepError):
         return {"attempt": attempt, "error": error_to_document(error.cause), "origin": error._origin}
-    return {"attempt": attempt, "error": error_to_document(error)}
+    value: Document = {"attempt": attempt, "error": error_to_document(error)}
+    return value if origin is None else {**value, "origin": origin}
 
 
 def to_step_error(record: Document) -> StepError:
@@ -54,9 +56,9 @@ def _code_of(error: BaseException) -> object:
         return None
 
 
-def error_from_document(document: Document) -> StoredError:
+def error_from_document(document: Document, error_class: type[StoredError] = StoredError) -> StoredError:
     cause = error_from_document(document["cause"]) if "cause" in document else None
-    return StoredError(document["message"], name=document["name"], code=document.get("code"), stack=document.get("stack"), cause=cause)
+    return error_class(document["message"], name=document["name"], code=document.get("code"), stack=document.get("stack"), cause=cause)
 
 
 def _cut(text: str) -> str:
