@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -172,6 +173,32 @@ def test_a_declined_message_does_not_wake_the_job_again(queue, start_worker):
     wait_until_asleep(first, "message")
     assert first.time_out("message")
     assert (first.result(60), deliveries.count(first.ref)) == (None, 2)
+
+
+def rerun_after_taking(queue, *bodies):
+    def crash(job):
+        collect(job)
+        raise PermanentError("crash")
+
+    first, *_ = send(queue, "start", *bodies)
+    queue.work(crash, until_empty=True, on_error=lambda *_: None)
+    first.rerun()
+    return first
+
+
+def test_a_rerun_gets_the_kept_messages_under_other_names_and_then_new_ones(queue):
+    first = rerun_after_taking(queue, 1, 2)
+    send(queue, 3)
+    queue.work(lambda job: [job.next(name, 0, parse=str) for name in ("a", "message 0", "b")], until_empty=True)
+    assert first.result(0) == ["1", "2", "3"]
+
+
+def test_a_rerun_that_ends_early_says_where_its_messages_are(queue):
+    rerun_after_taking(queue, 1, 2, 3)
+    reported = []
+    queue.work(lambda job: job.next("a", 0), until_empty=True, on_error=lambda error, _: reported.append(error))
+    assert [type(error) for error in reported] == [PermanentError]
+    assert re.search(r"without reading job \S+ and 1 more.*a rerun.*send them again", str(reported[0]))
 
 
 async def take(job):

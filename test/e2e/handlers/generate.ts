@@ -122,10 +122,17 @@ class Generator {
     return { program: [...turns.flat(), this.#plainStep("step")], messages, mayDie: failingTurn !== undefined };
   }
 
-  /** It has no race, because the loser would still be open at the `next`. */
   #workOfTurn(): Block {
+    if (this.#chance(0.25)) return [this.#raceOfWaits()];
     const leaves = Array.from({ length: this.#between(0, 2) }, () => this.#leaf({ depth: GROUP_DEPTH_MAX, mayFail: false }));
     return leaves.length === 2 && this.#chance(0.3) ? [{ op: "all", branches: leaves.map((leaf) => [leaf]) }] : leaves;
+  }
+
+  /** The loser may still be open at the `next`, so it is no step, and starts nothing when it ends. */
+  #raceOfWaits(): Race {
+    const branch = () => [this.#leaf({ depth: GROUP_DEPTH_MAX, mayFail: false }, ["sleep", "wait"])];
+    const sequels = [[this.#plainStep("step")], [this.#plainStep("step")]];
+    return { op: "race", name: this.#name("race"), branches: [branch(), branch()], sequels };
   }
 
   /** If it runs by itself, it may take the message after it. */

@@ -61,6 +61,30 @@ const TAKING: readonly Scenario[] = [
     expected: { job: "dead", notes: "took a", error: "invalid message" },
   },
   {
+    name: "a taken message that has not been read goes to a renamed next, ahead of later ones",
+    messages: ["a", "b"],
+    handler: [{ do: "change", before: next("first"), after: next("renamed") }, { do: "snooze once" }],
+    expected: { job: "succeeded", deliveries: 3, notes: "took a, took a, b" },
+  },
+  {
+    name: "a next whose message has gone to an added next takes the following one",
+    messages: ["a", "b"],
+    handler: [{ do: "change", before: { do: "note", text: "old" }, after: next("added") }, next("first"), { do: "snooze once" }],
+    expected: { job: "succeeded", deliveries: 2, notes: "old, took a, took a, took b" },
+  },
+  ...(["sleep", "wait", "call"] as const).map((loser) => ({
+    name: `it may follow a race whose ${loser} has lost and is still open, also in a replay`,
+    messages: ["a"],
+    // The worker ends only after the child, which runs once its delay is over.
+    handler: [{ do: "leave a loser", loser, ms: loser === "call" ? 5000 : HOUR_MS, sequel: [next("first", HOUR_MS), CHARGE, { do: "snooze once" }] }] as const,
+    expected: { job: "succeeded", notes: "took a, took a" },
+  })),
+  {
+    name: "the end of a race's loser does not disturb it",
+    handler: [{ do: "leave a loser", loser: "sleep", ms: 500, sequel: [next("first", 1500)] }],
+    expected: { job: "succeeded", notes: "timeout" },
+  },
+  {
     name: "a job does not succeed with a taken message that no delivery is known to have read",
     messages: ["a"],
     handler: [CHARGE, { do: "change", before: next("first"), after: { do: "note", text: "changed" } }, { do: "snooze once" }],

@@ -29,6 +29,8 @@ export type Action =
   | { readonly do: "next"; readonly name: string; readonly ms: number | string; readonly rejects?: string }
   /** Races a `next` with a step, a sleep or a plain timer, or leaves it open and goes on. */
   | { readonly do: "misuse next"; readonly beside: "step" | "sleep" | "timer" | "nothing" }
+  /** A sleep of 0 ms wins a race. The loser lasts for `ms`, and is not cancelled. Then the handler performs `sequel`. */
+  | { readonly do: "leave a loser"; readonly loser: "sleep" | "wait" | "call"; readonly ms: number; readonly sequel: readonly Action[] }
   | { readonly do: "report"; readonly value?: Value }
   | { readonly do: "throw" }
   | { readonly do: "snooze once" }

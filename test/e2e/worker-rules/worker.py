@@ -115,6 +115,8 @@ class ScenarioWorker:
                 self.notes.append("timeout" if message is None else f"took {message[0]['text']}")
             case "misuse next":
                 asyncio.run(misuse_next(job, action["beside"]))
+            case "leave a loser":
+                asyncio.run(self.leave_loser(job, action))
             case "report":
                 job.report(build(action.get("value")))
             case "throw":
@@ -201,6 +203,18 @@ class ScenarioWorker:
             step.result(0.01 if self.deliveries == 1 else None)
         except futures.TimeoutError:
             self.perform_all(job, action["fallback"])
+
+    async def leave_loser(self, job, action):
+        seconds = action["ms"] / 1000
+        losers = {
+            "sleep": lambda: job.sleep_async("loser", seconds),
+            "wait": lambda: job.wait_for_async("loser", seconds),
+            "call": lambda: job.call_async("loser", self.queue, [], delay=seconds),
+        }
+        tasks = [asyncio.create_task(losers[action["loser"]]()), asyncio.create_task(job.sleep_async("winner", 0))]
+        winners, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        winners.pop().result()
+        await asyncio.to_thread(self.perform_all, job, action["sequel"])
 
     async def gather_steps(self, job, count):
         steps = [job.step_async(f"item {index}", self.run_step, job, {}) for index in range(count)]

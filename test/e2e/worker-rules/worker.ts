@@ -111,6 +111,15 @@ class ScenarioWorker {
         const rivals = { step: () => job.step("rival", () => 1), sleep: () => job.sleep("rival", HOUR_MS), timer: () => delay(10) };
         return Promise.race([next, rivals[action.beside]()]);
       }
+      case "leave a loser": {
+        const losers = {
+          sleep: () => job.sleep("loser", action.ms),
+          wait: () => job.waitFor("loser", action.ms),
+          call: () => job.call("loser", this.#queue, [], { delayMs: action.ms }),
+        };
+        await Promise.race([losers[action.loser](), job.sleep("winner", 0)]);
+        return this.#performAll(job, action.sequel);
+      }
       case "report":
         return job.report(build(action.value));
       case "throw":

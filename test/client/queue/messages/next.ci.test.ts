@@ -151,6 +151,16 @@ describe("bodies", () => {
     expect([deliveryCount, ...(await outcomesOf([jobs[0], queue.job(invalid)]))]).toEqual([2, "succeeded", "dead"]);
   });
 
+  test("a schema that changes its input is applied once", async () => {
+    const body = z.preprocess((price) => Object.assign(price, { cents: price.cents * 100 }), z.object({ cents: z.number() }));
+    const queue = await newQueue({ ...SCHEMAS, body }, ORDERED);
+    const plain = client().queue(queue.name);
+    const first = queue.job(await plain.send({ cents: 1 }, { ...KEY, output: true }));
+    await plain.send({ cents: 2 }, KEY);
+    await queue.work((job) => job.next("price", 0), QUIETLY);
+    expect(await first.result()).toEqual({ cents: 200 });
+  });
+
   test("a taken one that fails a newer schema fails the attempt, and reaches no catch", async () => {
     const { queue, jobs } = await queueWith([1, "two"]);
     await queue.work((job) => collect(job).then(() => Promise.reject(new Error("crash"))), QUIETLY);
@@ -168,16 +178,35 @@ describe("a next that is not awaited alone", () => {
   const inFunction = async (job) => await job.next("m", HOUR_MS);
 
   test.each([
-    ["in a race with a timer", (job) => Promise.race([job.next("m", HOUR_MS), timer()]), "is in a Promise.race"],
-    ["tagged in a race", (job) => Promise.race([job.next("m", HOUR_MS).then((body) => ({ body })), timer()]), "is in a Promise.race"],
+    ["in a race with a timer", (job) => Promise.race([job.next("m", HOUR_MS), timer()]), "is passed to another promise"],
+    [
+      "that a new promise wraps",
+      (job) => new Promise((end) => Promise.resolve(job.next("m", HOUR_MS)).then(end)),
+      "is passed to another promise",
+    ],
+    [
+      "tagged in a race",
+      (job) => Promise.race([job.next("m", HOUR_MS).then((body) => ({ body })), timer()]),
+      "is passed to another promise",
+    ],
     ["with only a catch", (job) => void job.next("m", HOUR_MS).catch(() => {}), "is still open at the handler's return"],
     ["beside other work", (job) => job.next("m", HOUR_MS) && timer(), "is not awaited"],
     ["in a forgotten function", (job) => void inFunction(job), "is still open at the handler's return"],
     ["beside another next", (job) => Promise.all([inFunction(job), job.next("n", 0)]), 'is still open at the start of "n (next)"'],
+    ["together with a wait", (job) => Promise.race([job.waitFor("approval", HOUR_MS), inFunction(job)]), 'starts while "approval" is open'],
     [
-      "after a race whose loser is open",
-      (job) => Promise.race([job.waitFor("approval", HOUR_MS), job.sleep("pause", 0)]).then(() => inFunction(job)),
-      'starts while "approval" is open',
+      "after a race that a step has lost",
+      (job) => Promise.race([job.step("slow", () => Bun.sleep(2000)), job.sleep("pause", 0)]).then(() => inFunction(job)),
+      'starts while "slow" is open',
+    ],
+    [
+      "in a race with an earlier sleep",
+      async (job) => {
+        const deadline = job.sleep("deadline", HOUR_MS);
+        await job.step("greet", () => 1);
+        await Promise.race([deadline, inFunction(job)]);
+      },
+      'is still open when the handler awaits "deadline"',
     ],
   ])("%s makes a dead letter, and takes nothing", async (_, mistake, problem) => {
     const { queue, jobs } = await queueWith(["first", "second"]);
@@ -286,6 +315,64 @@ test("a rerun from the name of a next keeps the messages above it", async () => 
   await jobs[0].rerun({ from: "message 2" });
   await queue.work(collect, QUIETLY);
   expect(await jobs[1].result()).toEqual([0, 1]);
+});
+
+describe("a rerun that takes another path", () => {
+  /** Returns the queue once its first job has taken all the others, has died, and has been rerun from its start. */
+  async function rerunWith(bodies) {
+    const { queue, jobs } = await queueWith(bodies);
+    await queue.work((job) => collect(job).then(() => Promise.reject(new Error("crash"))), QUIETLY);
+    await jobs[0].rerun();
+    return { queue, jobs };
+  }
+
+  test("gets the kept messages under other names, and then new ones", async () => {
+    const { queue, jobs } = await rerunWith([0, 1, 2]);
+    await queue.send(3, KEY);
+    const handler = async (job) => [await job.next("a", 0), await job.next("message 1", 0), await job.next("b", 0)];
+    await queue.work(handler, QUIETLY);
+    expect(await jobs[0].result()).toEqual([1, 2, 3]);
+  });
+
+  test("and ends early says where its messages are, and a second rerun still has each once", async () => {
+    const { queue, jobs } = await rerunWith([0, 1, 2, 3]);
+    await queue.work((job) => job.next("a", 0), QUIETLY);
+    const [error] = await deadErrors(queue);
+    expect(error).toMatch(/without reading job \S+ and 1 more.*a rerun.*send them again/);
+    await jobs[0].rerun();
+    await queue.work(collect, QUIETLY);
+    expect(await jobs[0].result()).toEqual([0, 1, 2, 3]);
+  });
+});
+
+describe("after a deployment", () => {
+  /** Returns the queue once its job sleeps in the call `next("old")`. Without a schema, the server takes its message for that call. */
+  async function asleepInOldNext() {
+    const queue = client().queue((await newQueue(SCHEMAS, ORDERED)).name);
+    const first = queue.job(await queue.send("start", { ...KEY, output: true }));
+    await queue.work((job) => job.next("old", HOUR_MS), { untilIdle: true, sleepAfterMs: 0 });
+    await untilAsleep(first, "old");
+    return { queue, first };
+  }
+
+  test("a renamed next gets the messages in order", async () => {
+    const { queue, first } = await asleepInOldNext();
+    for (const body of ["one", "two"]) await queue.send(body, KEY);
+    await queue.work(async (job) => [await job.next("new 1", 0), await job.next("new 2", 0)], QUIETLY);
+    expect(await first.result()).toEqual(["one", "two"]);
+  });
+
+  test("a next still gets its message behind an added race", async () => {
+    const { queue, first } = await asleepInOldNext();
+    const handler = async (job) => {
+      await Promise.race([job.waitFor("approval", HOUR_MS), job.step("check", () => 1)]);
+      await job.step("ask", () => queue.send("one", KEY));
+      return job.next("old", HOUR_MS);
+    };
+    await first.retry();
+    await queue.work(handler, QUIETLY);
+    expect(await first.result()).toBe("one");
+  });
 });
 
 test("a finished job that was taken names its taker", async () => {

@@ -60,8 +60,8 @@ export interface StepResult {
 }
 
 export class StepRecords {
-  /** The signals that have the bodies of taken jobs. */
-  readonly messages: KnownStep[] = [];
+  /** By the references of taken jobs, oldest first, the signals with their bodies. `UnreadMessages` deletes those that have been read. */
+  readonly pendingMessages = new Map<string, KnownStep>();
   readonly children = new CallRecords();
   readonly failures = new StepFailures();
   readonly #callDependents = new CallDependents();
@@ -70,6 +70,9 @@ export class StepRecords {
   /** The first record of each kind and name, which is the one that counts. */
   readonly #first: Record<StepKind, Map<string, KnownStep>> = { value: new Map(), start: new Map(), end: new Map(), call: new Map() };
   readonly #operations: KnownStep[] = [];
+  readonly #seenMarks = new Set<number | undefined>();
+  /** By the reference of each taken job, the name of the `next` that has it. */
+  readonly #nextNamesByRef = new Map<string, string>();
   readonly #neededAtByName = new Map<string, number>();
   #count = 0;
   #childEndCount = 0;
@@ -107,6 +110,11 @@ export class StepRecords {
     return this.#finalFailures.get(this.failures.failureIndexOf(name)) ?? this.find("value", name);
   }
 
+  /** Whether any delivery has started an operation right after getting the result with this index. */
+  hasOperationAfter(resultIndex: number): boolean {
+    return this.#seenMarks.has(resultIndex + 1);
+  }
+
   /** Returns the `Operation.neededAt` that the step's latest retry has stored, or 0. */
   neededAtOf(name: string): number {
     return this.#neededAtByName.get(name) ?? 0;
@@ -130,20 +138,33 @@ export class StepRecords {
     const known = { ...record, index };
     if (kind === undefined || this.find(kind, record.name) !== undefined) return;
     this.#first[kind].set(record.name, known);
-    if (known.type === "signal" && known.took !== undefined) this.messages.push(known);
+    if (known.type === "signal" && known.took !== undefined) this.#addMessage(known.took, known);
     const suffix = kind === "call" ? parseSuffix(record.name)?.suffix : undefined;
     // A name such as "resize (partial 3)" is not that of an operation, so a replay must not expect the handler to use it.
     if (suffix !== undefined) return;
-    if (kind !== "end") this.#operations.push(known);
+    if (kind !== "end") this.#addOperation(known);
     if (kind !== "end" && known.seen === undefined) this.#lastIndexWithoutSeen = known.index;
     const isWaitOver = this.find("start", record.name) !== undefined && this.find("end", record.name) !== undefined;
     if (kind === "value" || isWaitOver) this.#lastResultIndex = known.index;
     else if (kind === "end") this.#earlySignalCount += 1;
   }
 
+  #addOperation(operation: KnownStep): void {
+    this.#operations.push(operation);
+    this.#seenMarks.add(operation.seen);
+  }
+
+  /** A second signal with the same message moves it. The `next` that had it is then as if it had never ended. */
+  #addMessage(ref: string, signal: KnownStep): void {
+    const formerName = this.#nextNamesByRef.get(ref);
+    if (formerName !== undefined) this.#first.end.delete(formerName);
+    this.#nextNamesByRef.set(ref, signal.name);
+    this.pendingMessages.set(ref, signal);
+  }
+
   #addFailedAttempt({ value, ...record }: JobStep & StepMarks, index: number): void {
     const known = { ...record, type: "step", index, failure: value as FailedAttempt } as const;
-    if (record.type === "failed" || known.failure.attempt === 1) this.#operations.push(known);
+    if (record.type === "failed" || known.failure.attempt === 1) this.#addOperation(known);
     const isLaterRetry = record.type === "retry" && known.failure.attempt > 1;
     this.#neededAtByName.set(record.name, isLaterRetry ? (record.seen ?? 0) : 0);
     if (record.type !== "failed") return;

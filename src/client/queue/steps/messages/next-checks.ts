@@ -4,8 +4,6 @@ import { describeValue } from "../../../core/arguments/input.ts";
 import { PermanentError, type QueueMessage } from "../../core/message.ts";
 import type { Operation } from "../core/operation.ts";
 import { checkOutsideSteps } from "../core/step-checks.ts";
-import { resultOf, type StepRecords } from "../core/step-records.ts";
-import type { ResultOrder } from "../scheduling/result-order.ts";
 
 const NAME_CHARACTERS_MAX = STEP_NAME_CHARACTERS_MAX - NEXT_SUFFIX.length;
 
@@ -33,15 +31,21 @@ export function checkHasMailbox(next: Operation, { key, isOrdered, queue }: Queu
   throw new PermanentError(`${purpose}, but the queue ${queue} is not ordered; create the queue with ordered: true`);
 }
 
-/** Call it when an operation starts. Throws if it is a `next` and any other is open, or the reverse. */
-export function checkNextIsAlone(operation: Operation, openOperations: Iterable<Operation>): void {
-  // An open `next` is the only open operation.
-  const [open] = openOperations;
-  if (open === undefined) return;
-  if (open.kind === "next") throw notAloneError(open, `is still open at the start of ${JSON.stringify(operation.name)}`);
+/**
+ * Call it when an operation starts. Nothing may start while a `next` is open, or together with one. A sleep, wait or call from before the
+ * handler's last result may still be open, since the loser of a race cannot be stopped.
+ */
+export function checkNextIsAlone(operation: Operation, openNext: Operation | null, openOperations: Iterable<Operation>): void {
+  if (openNext !== null) throw notAloneError(openNext, `is still open at the start of ${JSON.stringify(operation.name)}`);
   if (operation.kind !== "next") return;
+  const rival = [...openOperations].find(({ kind, seen }) => kind === "step" || seen === operation.seen);
+  if (rival === undefined) return;
   checkOutsideSteps(operation);
-  throw notAloneError(operation, `starts while ${JSON.stringify(open.name)} is open, as even the loser of a race is`);
+  throw notAloneError(operation, `starts while ${JSON.stringify(rival.name)} is open`);
+}
+
+export function awaitedBesideNextError(next: Operation, { name }: Operation): PermanentError {
+  return notAloneError(next, `is still open when the handler awaits ${JSON.stringify(name)}`);
 }
 
 export function unawaitedNextError(next: Operation): PermanentError {
@@ -49,27 +53,11 @@ export function unawaitedNextError(next: Operation): PermanentError {
 }
 
 export function combinedNextError(next: Operation): PermanentError {
-  return notAloneError(next, "is in a Promise.race, or another combinator");
+  return notAloneError(next, "is passed to another promise");
 }
 
 export function abandonedNextError(next: Operation): PermanentError {
   return notAloneError(next, "is still open at the handler's return");
-}
-
-/**
- * Call it when the handler has returned. A deployment may have removed a `next` whose message is taken already, or a rerun may have kept
- * more messages than the handler now asks for. An earlier delivery has read a message if it has started an operation right after getting it.
- */
-export function mistakeIfMessageUnread(records: StepRecords, order: ResultOrder): PermanentError | null {
-  if (records.messages.length === 0) return null;
-  const seenMarks = new Set(records.operations.map(({ seen }) => seen));
-  const unread = records.messages.find((message) => {
-    const usedCount = resultOf(records.find("start", message.name) ?? message, message).resultIndex + 1;
-    return !seenMarks.has(usedCount) && !order.hasReturned({ name: message.name, index: message.index, usedCount });
-  });
-  if (unread === undefined) return null;
-  const problem = `the handler has returned without reading job ${unread.took}, which ${describeNext(unread)} has taken`;
-  return new PermanentError(`${problem}; restore that call and redrive this job, or cancel it if the message is not needed`);
 }
 
 function notAloneError(next: Operation, problem: string): PermanentError {

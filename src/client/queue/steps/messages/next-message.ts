@@ -7,7 +7,7 @@
  * - The worker takes a message only while the handler awaits this call and nothing else, and the delivery may go on.
  * - A message is taken only if its body passes the queue's schema. Otherwise it is declined, and runs by itself in its turn.
  * - A taken message is a stored record. If this delivery ends before the handler has it, the next one gets it. The job cannot succeed
- *   before that (`mistakeIfMessageUnread`).
+ *   before that, and no newer message overtakes it (`unread-messages.ts`).
  */
 import type { JobOffer } from "../../../../wire/jobs.ts";
 import { bodyParserOf } from "../../core/body-parser.ts";
@@ -20,6 +20,7 @@ import { declinedMessageWarning, oldNodeWarning } from "../core/step-warnings.ts
 import { letPromisesSettle } from "../scheduling/result-order.ts";
 import type { ScheduledSteps, StepScheduler, StepSchedulerDeps } from "../scheduling/step-scheduler.ts";
 import { checkHasMailbox, describeNext, unawaitedNextError } from "./next-checks.ts";
+import type { UnreadMessages } from "./unread-messages.ts";
 
 /**
  * The server refuses a timeout while a message that came in time may be unread. The worker asks again after this long, so that the job
@@ -32,10 +33,13 @@ const UPGRADE_PAUSE_MS = 5000;
 /** Runs the calls of `next` in one delivery. */
 export class NextMessages {
   #hasTaken = false;
+  /** The last offered body that has passed the schema, and what it became. A schema may have changed the body itself. */
+  #accepted: { readonly body: unknown; readonly parsed: unknown } | null = null;
 
   constructor(
     private readonly deps: Pick<StepSchedulerDeps, "worker">,
     private readonly host: ScheduledSteps & { readonly scheduler: StepScheduler },
+    private readonly unread: UnreadMessages,
   ) {}
 
   async run(next: Operation, timeoutMs: number): Promise<StepResult> {
@@ -49,7 +53,13 @@ export class NextMessages {
     // Messages that are already there cause no pause, and a long run of them must not use up the handler's timeout.
     if (end.type === "signal") scheduler.restartTimeout();
     // A body that an earlier delivery has taken may fail a newer schema. That fails the attempt, as the job's own body would.
-    return { ...resultOf(start, end), value: end.type === "signal" ? this.#parse(end.value) : undefined };
+    return { ...resultOf(start, end), value: end.type === "signal" ? this.#valueOf(end) : undefined };
+  }
+
+  #valueOf({ value }: KnownStep): unknown {
+    const accepted = this.#accepted;
+    this.#accepted = null;
+    return accepted !== null && accepted.body === value ? accepted.parsed : this.#parse(value);
   }
 
   #parse(body: unknown): unknown {
@@ -61,7 +71,7 @@ export class NextMessages {
     const { delivery, budget, store } = this.host;
     checkHasMailbox(next, delivery.job);
     if (!budget.reserve(next)) throw recordLimitError(next.name);
-    const takesAny = bodyParserOf(delivery.job) === undefined && !this.deps.worker.isStopped;
+    const takesAny = bodyParserOf(delivery.job) === undefined && !this.deps.worker.isStopped && this.unread.oldest === null;
     try {
       return await store.store(next, { type: "wait", name: next.name, ms, forNext: true, ...(takesAny && { takesAny }) });
     } catch (error) {
@@ -78,7 +88,9 @@ export class NextMessages {
     let untilMs = deadlineMs;
     for (;;) {
       await scheduler.waitUntilOver(next, untilMs);
-      if (findEnd() === undefined && log.offer !== null) await this.#answer(next, log.offer);
+      const unread = this.unread.oldest;
+      if (findEnd() === undefined && unread !== null) await store.tryToStore(next, { type: "signal", name: next.name, takes: unread });
+      else if (findEnd() === undefined && log.offer !== null) await this.#answer(next, log.offer);
       else if (log.serverNowMs >= untilMs) {
         await store.tryToStore(next, { type: "elapsed", name: next.name });
         untilMs = log.serverNowMs + TIMEOUT_PAUSE_MS;
@@ -96,7 +108,7 @@ export class NextMessages {
     // A stream of messages could keep a stopping worker from ending. It still takes one, so that every delivery gets further.
     if (this.deps.worker.isStopped && this.#hasTaken) throw new SnoozeError(0);
     try {
-      this.#parse(offer.value);
+      this.#accepted = { body: offer.value, parsed: this.#parse(offer.value) };
     } catch (cause) {
       delivery.warn(declinedMessageWarning(describeNext(next), offer.ref, errorText(cause)), { cause });
       return permanentIfRefused(next.name, log.decline(offer));

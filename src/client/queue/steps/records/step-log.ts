@@ -72,6 +72,7 @@ export class StepLog {
     private readonly deps: StepLogDeps,
     private readonly delivery: Delivery,
     private readonly records: StepRecords,
+    private readonly unread: { readonly oldest: JobOffer | null },
     private readonly onResponse: () => void,
   ) {}
 
@@ -80,9 +81,9 @@ export class StepLog {
     return this.deps.clock.monotonicMs() + this.#clockOffsetMs;
   }
 
-  /** The job that the open `next` may take, according to the last response. */
+  /** The job that the open `next` may take: an unread message, or else the one in the last response. */
   get offer(): JobOffer | null {
-    return this.#offer;
+    return this.unread.oldest ?? this.#offer;
   }
 
   /** Tells the server that the open `next` will not take this job, which would otherwise wake it from every sleep. */

@@ -75,6 +75,8 @@ export class Offers implements Messages {
   readonly #withKeptMessages = new WeakSet<Entry>();
   /** By taker, the name of its wait with `takesAny`. It is not stored, because an offer has the same outcome. */
   readonly #takingAny = new WeakMap<Entry, string>();
+  /** By message, the id of the lease in which it was first offered. */
+  readonly #firstOfferedIn = new WeakMap<Entry, number>();
 
   constructor(
     private readonly context: QueueContext,
@@ -102,9 +104,18 @@ export class Offers implements Messages {
     this.wakeIfPaused(taker);
     const candidate = this.mayOffer(taker) ? await this.#examine(taker) : null;
     const { withOffer } = this.context.state.entries.takers;
-    if (candidate === null) withOffer.delete(taker);
-    else withOffer.add(taker);
+    if (candidate !== null && this.#isNewOffer(taker, candidate.entry)) withOffer.add(taker);
+    else withOffer.delete(taker);
     return candidate === null ? null : { ref: this.#refOf(candidate.origin), value: candidate.value };
+  }
+
+  /**
+   * A first offer may come too late for a worker that is putting its job to sleep. A later delivery has the offer in time. If that sleeps
+   * too, its handler does not reach the wait, as after a deployment, and waking the job again would make it spin.
+   */
+  #isNewOffer({ leaseId }: Entry, message: Entry): boolean {
+    if (!this.#firstOfferedIn.has(message)) this.#firstOfferedIn.set(message, leaseId);
+    return this.#firstOfferedIn.get(message) === leaseId;
   }
 
   wakeIfPaused(taker: Entry): void {
@@ -161,7 +172,7 @@ export class Offers implements Messages {
     // The worker may have read the steps from an earlier coordinator.
     this.noteSteps(taker, waits);
     // An append of the wait's end may have failed, and been stored all the same. The entry then still shows the wait.
-    const isWaiting = waits.isOpen(wait) && taker.traits?.wait?.name === wait;
+    const isWaiting = waits.findOpenNext(wait) !== undefined;
     const candidate = isWaiting && this.mayOffer(taker) ? await this.#examine(taker) : null;
     // Anything may have changed during the read. From here to the start of the take, nothing is awaited.
     if (candidate === null || taker.next !== candidate.entry || !this.mayOffer(taker) || !isWanted(candidate.origin)) return false;

@@ -91,6 +91,43 @@ test("a job whose worker neither takes nor declines an offer does not fall aslee
   expect((await (await Taker.receive(first.queue)).exchange()).offer).toMatchObject({ ref });
 });
 
+test("a job whose handler no longer reaches its wait is woken only once for an offer", async () => {
+  await using cluster = new PayloadCluster();
+  const first = await Taker.start(cluster);
+  await first.send(1);
+  await first.wait("removed");
+  await first.snooze();
+  const second = await Taker.receive(first.queue);
+  await second.exchange();
+  await second.snooze();
+  expect(await first.queue.job(first.ref)).toMatchObject({ state: "delayed", snoozed: true });
+});
+
+test("a wait takes a message, and yields its timeout to it, although others have started later", async () => {
+  await using cluster = new PayloadCluster();
+  const taker = await Taker.start(cluster);
+  await taker.wait("restored");
+  await taker.wait("removed");
+  await taker.exchange({ step: { type: "wait", name: "approval", ms: HOUR_MS } });
+  const ref = await taker.send(1);
+  expect(await taker.timeOut("restored")).toMatchObject({ stored: false, offer: { ref } });
+  expect(await taker.take("restored", ref)).toMatchObject({ stored: true });
+});
+
+test("a taken message moves to another wait, and the first is open again", async () => {
+  await using cluster = new PayloadCluster();
+  const taker = await Taker.start(cluster);
+  const [first, second] = [await taker.send("one"), await taker.send("two")];
+  await taker.next("old");
+  await taker.wait("new");
+  expect(await taker.take("new", first)).toMatchObject({ stored: true, offer: { ref: second } });
+  expect(await taker.take("old", second)).toMatchObject({ stored: true });
+  expect((await taker.exchange({ from: 3 })).steps).toMatchObject([
+    { ...takeOf("new", first), value: "one" },
+    { ...takeOf("old", second), value: "two" },
+  ]);
+});
+
 test("a request that listens gets an offer at once, unless it declines that", async () => {
   await using cluster = new PayloadCluster();
   const taker = await Taker.start(cluster);

@@ -70,6 +70,9 @@ def current_caller() -> object:
 class Call:
     """`loop` is the event loop on which the caller awaits it, or None if the caller blocks."""
 
+    #: Whether no other call may start while this one is open.
+    is_lone = False
+
     def __init__(self, call_type: CallType, name: str, loop: asyncio.AbstractEventLoop | None, default: object = None) -> None:
         self.type = call_type
         self.name = name
@@ -203,6 +206,8 @@ class OpenCalls:
         self._held: list[tuple[int, int, Call]] = []
         self._arrivals = itertools.count()
         self._unmarked: dict[Call, None] = {}
+        #: The open call with `is_lone`, if there is one.
+        self.lone_call: Call | None = None
 
     def __len__(self) -> int:
         return sum(map(len, self._by_phase.values()))
@@ -231,14 +236,13 @@ class OpenCalls:
         self._unmarked = {call: None for call in self._unmarked if not call.has_all_marks_of_race()}
         return list(self._unmarked)
 
-    def first(self) -> Call | None:
-        return next((call for calls in self._by_phase.values() for call in calls), None)
-
     def move(self, call: Call, phase: Phase | None) -> None:
         if call.phase is not None:
             del self._by_phase[call.phase][call]
         if not self._by_phase["held"]:
             self._held.clear()
+        if call.is_lone and (call.phase is not None or phase is not None):
+            self.lone_call = None if phase is None else call
         call.phase = phase
         if phase is None:
             self._unmarked.pop(call, None)

@@ -459,7 +459,7 @@ class Delivery:
             call.check_name(self._used_names)
         else:
             checks.check_name(call.name, self._used_names, is_wait=call.type == "wait")
-        check_alone(call, state.calls.first())
+        check_alone(call, state.calls, state.order.seen)
         self._forget_cancels([call.name])
         if state.cancelled_names:
             raise state.explain_cancel()

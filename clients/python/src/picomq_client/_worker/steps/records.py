@@ -35,8 +35,11 @@ class Records:
         #: The highest place of a result. A place is the index of a step's outcome, or of the later of a wait's start and end.
         self.last_place = -1
         self.children = CallRecords()
-        #: The signals that have the bodies of taken jobs.
-        self.messages: list[Document] = []
+        #: By the references of taken jobs, oldest first, the signals with their bodies. `UnreadMessages` deletes those that have been read.
+        self.pending_messages: dict[str, Document] = {}
+        #: By the reference of each taken job, the name of the `next` that has it.
+        self._next_names_by_ref: dict[str, str] = {}
+        self._seen_marks: set[int] = set()
         #: The number of records that count against the job's limit, which retries and the ends of children do not.
         self.limited_count = 0
         self._count = 0
@@ -104,7 +107,7 @@ class Records:
             self.early_signal_count += 1
         self._first[kind, name] = {**record, "index": index}
         if "took" in record:
-            self.messages.append(self._first[kind, name])
+            self._add_message(self._first[kind, name])
         parts = WITH_SUFFIX.fullmatch(name) if kind == "call" else None
         # A round only continues a call, whose own record says what it depends on.
         if parts is not None and parts["suffix"] == "redriven":
@@ -117,11 +120,23 @@ class Records:
             if parts is not None:
                 return
         if kind != "end":
-            self.calls.append(RecordedCall(name, record.get("seen", index + 1), record.get("outer")))
+            self._add_call(RecordedCall(name, record.get("seen", index + 1), record.get("outer")))
             if "seen" not in record:
                 self._last_unmarked_index = index
         if kind == "value" or (("start", name) in self._first and ("end", name) in self._first):
             self.last_place = index
+
+    def _add_call(self, call: RecordedCall) -> None:
+        self.calls.append(call)
+        self._seen_marks.add(call.seen)
+
+    def _add_message(self, signal: Document) -> None:
+        """A second signal with the same message moves it. The `next` that had it is then as if it had never ended."""
+        ref = signal["took"]
+        if (former_name := self._next_names_by_ref.get(ref)) is not None:
+            del self._first["end", former_name]
+        self._next_names_by_ref[ref] = signal["name"]
+        self.pending_messages[ref] = signal
 
     def _add_failure(self, record: Document) -> None:
         name = record["name"]
@@ -131,7 +146,7 @@ class Records:
             return
         self._note_use(record)
         if name not in self._failed_attempts:
-            self.calls.append(RecordedCall(name, record.get("seen", record["index"] + 1), record.get("outer")))
+            self._add_call(RecordedCall(name, record.get("seen", record["index"] + 1), record.get("outer")))
         self._failed_attempts[name] = record
         if record["type"] == "retry":
             self._backoff_ends[name] = (record["atMs"] + record["ms"]) / 1000
@@ -148,6 +163,10 @@ class Records:
             count = record["index"]
         parts = WITH_SUFFIX.fullmatch(record["name"]) if record["type"] == "call" else None
         self._uses.append((record["name"] if parts is None else parts["name"], record["index"], count))
+
+    def has_call_after(self, place: int) -> bool:
+        """Whether any delivery has made a call right after getting the result at this place."""
+        return place + 1 in self._seen_marks
 
     def may_depend_on(self, name: str) -> bool:
         """Whether a record may depend on the result of this call of children."""

@@ -22,6 +22,7 @@ from .failures import Failures
 from .listener import Listener
 from .log import StepLog
 from .messages.next_call import NextCall
+from .messages.unread import UnreadMessages
 from .order import Order
 from .quiet import Quiet
 from .replay import Replay
@@ -66,6 +67,7 @@ class DeliveryState:
         self.listener = Listener(deps.routes, deps.lease, self.log, self.changed, lambda: self.handler_state == "running")
         self.children = ChildCalls(deps.routes, deps.lease, self.log, self.changed, self._wants_children, self.has_room, end_calling)
         self.order = Order(self.records)
+        self.unread_messages = UnreadMessages(self.records, self.order)
         self.replay = Replay(self.records, self.order)
         self.calls = OpenCalls()
         self.turns = Turns(tick)
@@ -116,7 +118,7 @@ class DeliveryState:
         """Whether the records have ended this parked call's wait or backoff, or it has an offer."""
         if call.type == "step":
             return self.records.outcome_of(call.name) is not None or self.records.backoff_end_of(call.name) != call.parked_until
-        if isinstance(call, NextCall) and self.log.offer is not None:
+        if isinstance(call, NextCall) and (self.log.offer is not None or self.unread_messages.oldest() is not None):
             return True
         return self.records.children.has_ended(call.name) if call.type == "call" else self.records.find("end", call.name) is not None
 

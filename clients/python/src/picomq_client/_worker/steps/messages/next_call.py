@@ -9,7 +9,7 @@ from types import FrameType
 from ...._errors import PermanentError
 from ...._next_names import NEXT_SUFFIX
 from .. import checks
-from ..calls import Call
+from ..calls import Call, OpenCalls
 
 #: These packages call a function on behalf of code that may stop waiting for its result.
 BACKGROUND_PACKAGES = ("asyncio", "concurrent", "threading")
@@ -17,6 +17,8 @@ BACKGROUND_PACKAGES = ("asyncio", "concurrent", "threading")
 
 class NextCall(Call):
     """A wait whose signal is the body of the next job of the same key."""
+
+    is_lone = True
 
     def __init__(self, name: str, loop: asyncio.AbstractEventLoop | None, *, key: object, is_ordered: bool) -> None:
         super().__init__("wait", name + NEXT_SUFFIX if isinstance(name, str) else name, loop)
@@ -63,12 +65,16 @@ class NextCall(Call):
         return PermanentError(f"{self} {problem}, so it could take a message that nothing reads; {remedy}")
 
 
-def check_alone(call: Call, open_call: Call | None) -> None:
-    """Takes a new call, and any one that is open. An open `next` is the only open call."""
-    if isinstance(open_call, NextCall):
-        raise open_call.not_alone(f"is still open at the start of {call.name!r}")
-    if open_call is None or not isinstance(call, NextCall):
+def check_alone(call: Call, open_calls: OpenCalls, seen: int) -> None:
+    """Takes a new call, and `Order.seen`. Nothing may start while a `next` is open, or together with one.
+
+    A sleep, wait or call from before the handler's last result may still be open, as the loser of a race is.
+    """
+    if isinstance(open_calls.lone_call, NextCall):
+        raise open_calls.lone_call.not_alone(f"is still open at the start of {call.name!r}")
+    if not isinstance(call, NextCall):
         return
     if call.ancestors:
         raise checks.wait_in_step(call.name, call.ancestors[-1].name)
-    raise call.not_alone(f"starts while {open_call.name!r} is open, as even the loser of a race is")
+    if (rival := next((other for other in open_calls.every() if other.type == "step" or other.seen == seen), None)) is not None:
+        raise call.not_alone(f"starts while {rival.name!r} is open")

@@ -6,7 +6,7 @@ Invariants:
 - The worker takes a message only after its caller has accepted the offer, and only while the delivery may go on. If the caller checks
   no body, the server may also take one itself, which saves a request.
 - A taken message is a stored record. If this delivery ends before the handler has it, the next one gets it. The job cannot succeed
-  before that.
+  before that, and no newer message overtakes it (`unread.py`).
 """
 
 from __future__ import annotations
@@ -14,9 +14,8 @@ from __future__ import annotations
 import re
 import time
 
-from ...._errors import PermanentError, PicoError, Snooze
+from ...._errors import PicoError, Snooze
 from ...._json import encode_json
-from ...._next_names import NEXT_SUFFIX
 from .. import checks
 from ..calls import Call, Offer
 from ..state import DeliveryState
@@ -32,7 +31,7 @@ UPGRADE_PAUSE_SECONDS = 5.0
 def start_members(state: DeliveryState, call: NextCall) -> dict[str, bytes]:
     """Returns the members of the record that starts the wait."""
     members = {"ms": encode_json(call.milliseconds), "forNext": b"true"}
-    if not call.checks_bodies and state.deps.routes.retries.stopped_at is None:
+    if not call.checks_bodies and state.deps.routes.retries.stopped_at is None and state.unread_messages.oldest() is None:
         members["takesAny"] = b"true"
     return members
 
@@ -41,7 +40,10 @@ def show_or_park(state: DeliveryState, call: NextCall, deadline: float) -> None:
     """Call it for a `next` that has begun and not ended."""
     call.has_waited = True
     offer = state.log.offer
-    if offer is None:
+    if (unread := state.unread_messages.oldest()) is not None:
+        state.calls.move(call, "storing")
+        state.log.take(call, unread)
+    elif offer is None:
         call.parked_until = max(deadline, call.may_time_out_at)
         state.calls.move(call, "parked")
     # A stream of messages could keep a stopping worker from ending. It still takes one, so that every delivery gets further.
@@ -84,7 +86,7 @@ def note_end(state: DeliveryState, call: NextCall) -> None:
 
 def halt_if_open(state: DeliveryState) -> None:
     """Call it when the handler has ended. No message may be taken from then on, and a return is a mistake."""
-    call = state.calls.first()
+    call = state.calls.lone_call
     if not isinstance(call, NextCall) or state.halt is not None:
         return
     mistake = call.not_alone("is still open at the handler's return") if state.is_succeeding else checks.handler_ended()
@@ -93,23 +95,9 @@ def halt_if_open(state: DeliveryState) -> None:
 
 
 def halt_if_unread(state: DeliveryState) -> None:
-    """Call it when the handler has ended.
-
-    A deployment may have removed a `next` whose message is taken already, or a rerun may have kept more messages than the handler now
-    asks for. An earlier delivery has read a message if it has made a call right after getting it.
-    """
-    records = state.records
-    if not state.is_succeeding or not records.messages:
-        return
-    seen_marks = {call.seen for call in records.calls}
-    for message in records.messages:
-        name = message["name"]
-        place = max(message["index"], (records.find("start", name) or message)["index"])
-        if place + 1 not in seen_marks and not state.order.has_given(name, place):
-            given_name = name.removesuffix(NEXT_SUFFIX)
-            problem = f"the handler has returned without reading job {message['took']}, which next({given_name!r}) has taken"
-            state.halt_with(PermanentError(f"{problem}; restore that call and redrive this job, or cancel it if the message is not needed"))
-            return
+    """Call it when the handler has ended."""
+    if state.is_succeeding and (mistake := state.unread_messages.mistake_if_any()) is not None:
+        state.halt_with(mistake)
 
 
 def pause_for_upgrade(state: DeliveryState, call: Call, error: BaseException) -> Snooze | None:
