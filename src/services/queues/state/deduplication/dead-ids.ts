@@ -107,6 +107,8 @@ export class DeadIds implements StateTable {
   /** During a removal, the rows that stay. They replace the table at its end. */
   #remaining: TimesByDigest | null = null;
   #changes: DeadIdRow[] = [];
+  /** The digests of the ids that have been taken over since `takeNewTakeovers`. */
+  #newTakeovers: string[] = [];
 
   get size(): number {
     return this.#takenOverAtMs.size;
@@ -118,7 +120,13 @@ export class DeadIds implements StateTable {
 
   /** Whether a newer job has taken the id from a dead one that was sent at this time. */
   isTakenOver(digest: string, sentAtMs: number): boolean {
-    return sentAtMs < (this.#takenOverAtMs.get(digest) ?? 0);
+    return this.takeoverTimeOf(digest, sentAtMs) !== null;
+  }
+
+  /** Returns when the id was last taken from a dead job that was sent at this time, or null if it never was. */
+  takeoverTimeOf(digest: string, sentAtMs: number): number | null {
+    const takenOverAtMs = this.#takenOverAtMs.get(digest) ?? 0;
+    return sentAtMs < takenOverAtMs ? takenOverAtMs : null;
   }
 
   noteDeath(digest: string): void {
@@ -127,7 +135,17 @@ export class DeadIds implements StateTable {
 
   /** Call it for a job that is no duplicate. */
   noteNewJob(digest: string, sentAtMs: number): void {
-    if (sentAtMs > (this.#takenOverAtMs.get(digest) ?? sentAtMs)) this.#change({ digest, takenOverAtMs: sentAtMs });
+    if (sentAtMs <= (this.#takenOverAtMs.get(digest) ?? sentAtMs)) return;
+    this.#change({ digest, takenOverAtMs: sentAtMs });
+    this.#newTakeovers.push(digest);
+  }
+
+  get hasNewTakeovers(): boolean {
+    return this.#newTakeovers.length > 0;
+  }
+
+  takeNewTakeovers(): string[] {
+    return this.#newTakeovers.splice(0);
   }
 
   /**

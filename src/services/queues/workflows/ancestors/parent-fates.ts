@@ -20,16 +20,18 @@ import { ignorePicoError } from "../../../../lib/errors.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { QueueContext } from "../../core/context.ts";
 import { callerOf } from "../../definitions/record-headers.ts";
-import { type Found, ignoreMissingJob, type Jobs } from "../../jobs/jobs.ts";
+import type { Jobs } from "../../jobs/jobs.ts";
 import type { Entry } from "../../state/entries/entry.ts";
 import { hasChildrenToCancel } from "../children/cancel-calls.ts";
 import type { ChildCanceller } from "../children/child-canceller.ts";
 import { ALIVE, type Fate, type StoppingFate, UNANSWERED, UNKNOWN } from "../children/fate.ts";
 import { hasOpenKeptCall, parentStepsOf } from "../children/parent-steps.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
+import { findCurrentRecord } from "./current-record.ts";
 import type { FateRequests } from "./fate-requests.ts";
 import type { KnownParents } from "./known-parents.ts";
 import type { RedrivenParents } from "./redriven-parents.ts";
+import type { SupersededParents } from "./superseded-parents.ts";
 
 const CONCURRENT_LOOKUPS_MAX = 16;
 /**
@@ -43,6 +45,7 @@ interface ParentFatesDeps {
   readonly streams: StepStreams;
   readonly knownParents: KnownParents;
   readonly redrivenParents: RedrivenParents;
+  readonly supersededParents: SupersededParents;
   readonly fateRequests: FateRequests;
   readonly canceller: ChildCanceller;
 }
@@ -111,10 +114,10 @@ export class ParentFates {
 
   /** Returns `ending` if the job will be cancelled with its own parent, `dead` if it must wait for that, and otherwise null. */
   async #inheritedFate({ job: origin, parent }: Lineage, fate: Fate): Promise<StoppingFate | null> {
-    const { canceller } = this.deps;
+    const { jobs, canceller } = this.deps;
     // `fate` is the parent's, and has `atMs` only if the parent has died or ended.
     if (!("atMs" in fate)) return null;
-    const found = await this.#findJob(origin);
+    const found = await findCurrentRecord(jobs, origin);
     // The job inherits nothing in two cases:
     // - It has ended meanwhile, so its own fate counts.
     // - It is a dead letter, and the parent's cleanup is over. The cleanup leaves a dead job in place, but has cancelled its children. So a
@@ -129,10 +132,10 @@ export class ParentFates {
   /** Looks up the job itself, without asking about its ancestors. */
   async #findOwnFate(origin: JobOrigin): Promise<OwnFate> {
     const { withheld, nowMs } = this.context;
-    const { jobs, knownParents, redrivenParents } = this.deps;
+    const { jobs, knownParents, redrivenParents, supersededParents } = this.deps;
     // If the job has an entry and its parent is cached, its record need not be read.
     let parent = this.#knownParentOf(jobs.entryInSource(origin));
-    const found = parent === undefined ? await this.#findJob(origin) : null;
+    const found = parent === undefined ? await findCurrentRecord(jobs, origin) : null;
     // Get the entry again, because the job may have ended during the read.
     const entry = jobs.entryInSource(origin);
     // Where the job is now. That is its entry if the cache has answered, and otherwise what the read has found. Undefined means that the
@@ -154,6 +157,8 @@ export class ParentFates {
     // A job that has just died has no time of death until its dead letter is stored.
     if (isDead) fate = { state: "dead", atMs: found?.job.deadAtMs ?? nowMs() };
     else if (found !== null) fate = await redrivenParents.fateOf(origin, found);
+    const dead = isDead ? (found ?? (await findCurrentRecord(jobs, origin))) : null;
+    if (dead?.job.state === "dead") fate = supersededParents.fateOf(origin, dead.job) ?? fate;
     return parent === null ? { fate } : { fate, lineage: { job: origin, parent } };
   }
 
@@ -192,14 +197,6 @@ export class ParentFates {
     //   worker reports them, so they must wait.
     // - It has succeeded or is not known, and no further child will be cancelled.
     return { fate: removedAtMs === null ? UNKNOWN : { state: "ending", atMs: removedAtMs } };
-  }
-
-  async #findJob(origin: JobOrigin): Promise<Found | null> {
-    const { jobs } = this.deps;
-    const found = await jobs.findJobOrCopy(origin).catch(ignoreMissingJob);
-    if (found?.job.state !== "dead") return found;
-    // A dead letter can outlast the move of its job, whose copy may be running by now.
-    return (await jobs.findCopy(origin).catch(ignoreMissingJob)) ?? found;
   }
 }
 

@@ -7,7 +7,8 @@
  * - `alive`: the parent is unfinished, and none of its ancestors is dead or ending.
  * - `dead`: the parent or an ancestor is a dead letter. It may have undone its work, as with a refund, so its children wait. They are not
  *   cancelled, because it may be redriven. The fate can outlast the redrive (`../ancestors/redriven-parents.ts`).
- *   A node of release 0.11.0 takes this fate for `unknown`.
+ *   A node of release 0.11.0 takes this fate for `unknown`. A dead job whose id another has taken counts as cancelled instead
+ *   (`../ancestors/superseded-parents.ts`).
  * - `ending`: the parent or an ancestor has ended, or a request such as a purge is about to end it. The cleanup is still to come.
  * - `removed`: the parent was cancelled or purged, and no cleanup will cancel any further child.
  * - `unknown`: the parent has succeeded, or has ended in a way that its queue does not remember, or has never existed.

@@ -62,6 +62,8 @@ interface ParentsDeps extends RequestDeps {
   readonly owners: StepOwners;
   readonly streams: StepStreams;
   readonly listeners: StepListeners;
+  /** Called for a job with calls that a scan finds, and that is dead or in the backlog. */
+  readonly onParentWithoutLiveEntry: (first: JobOrigin) => void;
 }
 
 /**
@@ -316,7 +318,11 @@ export class Parents implements CallTracker {
     const { streams } = this.deps;
     await streams.withLock(stream, async () => {
       const summary = await streams.summaryOf(stream);
-      if (summary.calls.all.length > 0) await this.noteCalls(stream, await this.#findEntry(stream), summary);
+      if (summary.calls.all.length === 0) return;
+      const entry = await this.#findEntry(stream);
+      await this.noteCalls(stream, entry, summary);
+      const first = parseStepStreamName(stream)?.first;
+      if (first !== undefined && (entry === undefined || entry.state === "dead")) this.deps.onParentWithoutLiveEntry(first);
     });
     this.#publish();
   }

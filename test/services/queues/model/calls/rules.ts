@@ -9,6 +9,8 @@ export class CallModel {
   parents = [];
   /** The parents that have ended since the node last had time to follow. */
   endedParents = [];
+  /** The names of the queues in which a dead parent has lost its id since then. That takes effect when the queue reads the newer job. */
+  queuesWithTakeovers = new Set();
 
   /** `first` is the parent as it was first sent, and `stream` is the hidden stream of its steps. */
   add(queue, first, stream, { name, childQueue, jobs }) {
@@ -34,10 +36,20 @@ export class CallModel {
       this.endedParents.push(ended);
       ended.cancelChildren();
     }
+    for (const parent of this.parents) this.#cancelIfSuperseded(parent);
     for (const child of this.parents.flatMap(({ openChildren }) => openChildren)) {
       const end = endOf(child);
       if (end !== null && end.type !== child.endsSoFar.at(-1)?.type) child.endsSoFar.push(end);
     }
+  }
+
+  /** A dead job whose id another has taken loses its children, once for each death. Those that were redriven since the death are spared. */
+  #cancelIfSuperseded(parent) {
+    const { job, queue } = parent;
+    if (job?.state !== "dead" || parent.supersededRecord === job.record || !queue.ids.isTakenOver(job)) return;
+    parent.supersededRecord = job.record;
+    this.queuesWithTakeovers.add(queue.name);
+    parent.cancelChildren(job.deadAtMs);
   }
 }
 
@@ -78,11 +90,11 @@ class Parent {
     return { succeeded: count("result"), dead: count("dead"), removed: count("removed"), open: count("open") };
   }
 
-  cancelChildren() {
+  cancelChildren(sparesFromMs = Number.POSITIVE_INFINITY) {
     // A child whose result has arrived has ended, even if its worker has yet to acknowledge it.
     const inLatestRound = new Map(this.children.map((child) => [`${child.call.replace(/ \(.*\)$/, "")} ${child.job.ref}`, child]));
     const withoutResult = [...inLatestRound.values()].filter(({ storedEnd }) => storedEnd?.type !== "result");
-    for (const { queue, job } of withoutResult) cancelIfOwn(this.first, queue, job);
+    for (const { queue, job } of withoutResult) cancelIfOwn(this.first, queue, job, sparesFromMs);
   }
 
   /** The node has appended this record to the parent's steps. */
@@ -115,12 +127,13 @@ export function isOwnChild(parent, child) {
   return (child.duplicateOf ?? child).origin.headers["pico-parent"] === parent.ref;
 }
 
-export function cancelIfOwn(parent, queue, child) {
+export function cancelIfOwn(parent, queue, child, sparesFromMs = Number.POSITIVE_INFINITY) {
   const job = runningJobOf(queue, child);
   if (queue.isDeleted || !isOwnChild(parent, child)) return;
   const duplicates = queue.jobs.filter(({ duplicateOf }) => duplicateOf === (child.duplicateOf ?? child));
   if (duplicates.some(({ origin }) => origin.headers["pico-parent"] !== parent.ref)) return;
-  if (queue.stateOf(job) === "dead") queue.world.calls.parentOf(queue.steps.firstOf(job))?.cancelChildren();
+  if (hasBeenRedriven(queue, child) && (job.redrivenAtMs ?? job.origin.timestamp) >= sparesFromMs) return;
+  if (queue.stateOf(job) === "dead") queue.world.calls.parentOf(queue.steps.firstOf(job))?.cancelChildren(sparesFromMs);
   // Without the record of a running job, its queue cannot see whose child it is.
   else if (!job.record.isRemoved && queue.unfinished.includes(job)) queue.cancel(job);
 }

@@ -23,6 +23,17 @@ const SEQUENCES = {
     ...onParent("redrive"),
     ...onChild("receive", "result"),
   ],
+  "a dead parent loses its children when a newer job takes its id": [
+    { do: "send", name: "p", id: "order", output: true, attemptsMax: 1 },
+    { do: "receive" },
+    sendChild("c", { id: "ship" }),
+    call("c"),
+    ...onParent("reject"),
+    { do: "send", name: "newer", id: "order" },
+    { do: "receive" },
+    sendChild("successor", { id: "ship", parent: "newer" }),
+    ...onChild("receive"),
+  ],
   "a dead child loses its own children": [
     ...CALL,
     ...onChild("receive"),

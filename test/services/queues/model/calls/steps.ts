@@ -45,6 +45,8 @@ export async function followCalls(session) {
   const { node, world } = session;
   const { calls } = world;
   calls.update();
+  for (const name of calls.queuesWithTakeovers) await session.api(name).call("GET", "");
+  calls.queuesWithTakeovers.clear();
   for (let round = 0; round <= UPKEEPS_UNTIL_FOLLOWED && (await isNodeBehind(session)); round++) {
     if (round > 0) await node.jump(UPKEEP_MS);
     await node.jump(POKE_MS);
