@@ -232,7 +232,12 @@ export const STEPS = {
     await session.readWhatDependsOnReading();
     // The group's positions would not apply to a new source.
     if (queue.name !== "letters") await GROUP_STEPS.deleteGroup(session);
-    await api.call("DELETE", `?keepSource=${keepSource}`);
+    const response = await api.node.request("DELETE", `/_sys/queues/${queue.name}?keepSource=${keepSource}`);
+    // A queue that would take its source along is not deleted while a retention keeps records there.
+    const { isLeftToRetention, records } = world.streams.get(queue.settings.source);
+    const mayBeRefused = !keepSource && isLeftToRetention && records.some(({ isRemoved }) => !isRemoved);
+    if (mayBeRefused && response.status === 409) return;
+    succeeded("DELETE", response);
     world.queues.delete(queue.name);
     queue.isDeleted = true;
     world.finished.noteDelete(queue, { canAppend: session.node.failingAppends === null });
