@@ -9,7 +9,10 @@ const COPY_TEXT =
   "It gets the same key, priority and headers, except pico-* headers such as an id, subject, schedule or file name. " +
   "It runs from the start and without its old delay, and no other reader of the source gets it.";
 export const SEND_AGAIN_TEXT = `A new job is sent with the same body. ${COPY_TEXT}`;
-export const GENERATED_ID_PREFIX = "dashboard-";
+/** The server knows this prefix, and lets such an id outlast its job's death. */
+const GENERATED_ID_PREFIX = "pico-dashboard-";
+/** Release 0.11.0 has made ids without "pico-". */
+export const GENERATED_ID = /^(?:pico-)?dashboard-/;
 /** SQS consumers tell messages apart by this header. */
 const SQS_ID_HEADER = "sqs:id";
 const PRIORITY_MAX = 100;

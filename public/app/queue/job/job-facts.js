@@ -5,7 +5,7 @@ import { summarizeError } from "../errors/summary.js";
 import { hasFailedOnSignal } from "../invalid-signal.js";
 import { showOutcome } from "../outcomes.js";
 import { parseRef } from "../refs.js";
-import { GENERATED_ID_PREFIX } from "../sending.js";
+import { GENERATED_ID } from "../sending.js";
 import { describeChildren } from "../timeline/job-call.js";
 import { describeWait, showDelayReason } from "./job-wait.js";
 import { isRunEndUnknown, runEndOf } from "./run-end.js";
@@ -75,7 +75,7 @@ export function titleOf(job) {
 /** Leaves out an id that the dashboard or a call has made up. */
 function ownIdOf(job) {
   const id = idOf(job);
-  const isGenerated = id?.startsWith(GENERATED_ID_PREFIX) || (job.parent !== undefined && id?.startsWith(job.parent));
+  const isGenerated = GENERATED_ID.test(id ?? "") || (job.parent !== undefined && id?.startsWith(job.parent));
   return isGenerated ? undefined : id;
 }
 

@@ -5,8 +5,8 @@ import type { JobOptions } from "./job-options.ts";
 /** The options of a child job. They are those of `send`, without `signal`, and without `output`, which a child always has. */
 export interface ChildOptions extends JobOptions {
   /**
-   * If a job with this id is unfinished or has succeeded within `deduplicationMs`, the child is dropped, and the call gets the end of that
-   * job instead. A death frees an id that you give, but not the default one.
+   * If a job with this id is unfinished, or has succeeded and ended less than `deduplicationMs` ago, the child is dropped, and the call gets
+   * the end of that job instead. A child's death frees an id that you give for the children of other parents, but not for its own parent.
    *
    * The default id is made from the parent's `firstRef`, the call's name and, in `callEach`, a digest of the child. So a child that is sent
    * twice runs once. If you give an id, later deliveries of `callEach` recognise the child by that id alone.

@@ -17,7 +17,7 @@ import type { Effects } from "../../coordination/tracked-change.ts";
 import type { QueueContext } from "../core/context.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { privateOrigin, privateStreamName, toPrivateRecord } from "../definitions/private-jobs.ts";
-import { type DeadLetterSender, jobIdOf } from "../definitions/record-headers.ts";
+import { type DeadLetterSender, hasGeneratedId, jobIdOf } from "../definitions/record-headers.ts";
 import { digestOf, originOfId, UNENDED } from "../state/deduplication/job-ids.ts";
 import type { Position } from "../state/entries/entry.ts";
 
@@ -139,7 +139,8 @@ export class PrivateJobs {
     const { state, nowMs } = this.context;
     const id = jobIdOf(record);
     if (id === null) return null;
-    const times = { timestampMs: nowMs(), createdAtMs: null, endedAtMs: UNENDED };
+    const sentNow = { timestampMs: nowMs(), createdAtMs: null, endedAtMs: UNENDED };
+    const times = hasGeneratedId(record) ? { ...sentNow, idKind: "generated" as const } : sentNow;
     const taken = state.ids.originalOf(digestOf(id), times, state.config.settings.deduplicationMs);
     return taken === undefined ? null : originOfId(taken);
   }

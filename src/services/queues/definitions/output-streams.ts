@@ -37,7 +37,7 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   deleted: "the job's queue was deleted",
   unlocated:
     "the response to its send was lost, and the job had left the queue before its sender could learn its reference. It may have succeeded. " +
-    "If it has an id, a send with the same id within deduplicationMs gets its result",
+    "If it has an id, look it up by that within deduplicationMs of its end",
   unknown:
     "the job is done without a result, and the queue does not remember how it ended. A result may have expired or been " +
     "discarded, so the job may have succeeded",

@@ -13,7 +13,7 @@ export function requireOwnRef(ref: string, prefix: string): JobOrigin {
   const origin = parseRef(ref);
   if (origin?.timestampMs === UNKNOWN_ORIGIN.timestampMs) {
     const problem = "the job was stored, but the response to its send was lost, and its sender could not learn its reference";
-    const remedy = "find it in the list of jobs, or if it has an id, send the same id again within deduplicationMs";
+    const remedy = "find it in the list of jobs, or if it has an id, look it up by that within deduplicationMs of its end";
     throw new PicoError("not_found", `${problem}; ${remedy}`);
   }
   if (origin?.prefix === prefix) return origin;

@@ -37,7 +37,8 @@ export class IdModel {
     if (job.origin.timestamp < taken.endedAtMs) return taken.job;
     const parent = job.origin.headers["pico-parent"];
     const hasDefaultChildId = parent !== undefined && job.id.startsWith(`${parent} `);
-    if (taken.isDead && !hasDefaultChildId) return undefined;
+    const isFromSameParent = parent !== undefined && parent === taken.job.origin.headers["pico-parent"] && !taken.job.record.isRemoved;
+    if (taken.isDead && !hasDefaultChildId && !isFromSameParent) return undefined;
     // The window of a child counts from the end, and that of any other job from the send.
     const [createdFromMs, sentFromMs] =
       parent === undefined ? [taken.createdAtMs, taken.job.origin.timestamp] : [taken.endedAtMs, taken.endedAtMs];

@@ -111,7 +111,9 @@ export const send = routeOf(FAMILY)({
   isDestructive: true,
   traffic: "append",
   summary: "Send a job",
-  description: "Appends one record to the queue's source. Only an `id` makes the request safe to repeat.",
+  description: 
+    "Appends one record to the queue's source. Only an `id` makes the request safe to repeat: the repeat is dropped while the first job " +
+    "is unfinished, and after its success until `deduplicationMs` after its send. If the first job has died, the repeat runs.",
   body: { description: "The members of a record in a JSON batch, and the job's options.", schema: NewJob, example: { body: "hello" } },
   responses: {
     ...WITH_BODY,
