@@ -3,7 +3,7 @@
  * sender has sent it again with the same id. A redrive would charge the order twice.
  *
  * The state knows of the newer jobs that the queue has ingested (`state/deduplication/dead-ids.ts`). The others are found in the backlog.
- * An older job takes the id over too, for as long as it runs again after a retry.
+ * An older job takes the id over too, when it runs again after a retry.
  */
 import type { QueueContext } from "../core/context.ts";
 import type { IdConflicts } from "../dead-letters/id-conflicts.ts";

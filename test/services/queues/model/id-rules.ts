@@ -69,8 +69,12 @@ export class IdModel {
     if (id === null) return true;
     const rival = this.rivalOf(job);
     if (rival !== undefined && !isSameJob(rival)) return false;
+    if (this.#successorsOf(job).length > 0) job.tookIdFromOtherAtMs = this.#nowMs;
     job.hasTakenIdBack = true;
-    this.#taken.set(id, { job, createdAtMs: job.origin.timestamp, endedAtMs: UNENDED, isFromOutbox: false });
+    const earlier = this.#taken.get(id);
+    const hasSucceeded = earlier !== undefined && earlier.job !== job && earlier.endedAtMs !== UNENDED && !earlier.isDead;
+    const success = hasSucceeded ? earlier : earlier?.success;
+    this.#taken.set(id, { job, createdAtMs: job.origin.timestamp, endedAtMs: UNENDED, isFromOutbox: false, success });
     return true;
   }
 
@@ -86,7 +90,12 @@ export class IdModel {
     const taken = this.#taken.get(sentIdOf(job));
     if (taken?.job !== job) return;
     const sharer = holdersOf(this.queue, sentIdOf(job)).findLast((other) => other !== job);
+    const { success } = taken;
+    // A job that has run again does not shorten the window of the job that had succeeded before.
+    const isSuccessOpen = success !== undefined && atMs < success.createdAtMs + this.#windowMs;
+    const keepsSuccess = isSuccessOpen && (isDead || freesId || job.origin.timestamp < success.job.origin.timestamp);
     if (sharer !== undefined && this.queue.hasOldCopies) taken.job = sharer;
+    else if (keepsSuccess) this.#taken.set(sentIdOf(job), success);
     else if (freesId) this.#taken.delete(sentIdOf(job));
     else if (taken.endedAtMs === UNENDED) Object.assign(taken, { endedAtMs: atMs, isDead });
   }
@@ -113,25 +122,29 @@ export class IdModel {
     for (const [id, { origin }] of this.#copies) if (this.#nowMs >= origin.timestamp + this.#windowMs) this.#copies.delete(id);
   }
 
-  /** Whether a newer job has taken the id of this dead one, or an older one has taken it back and is unfinished. */
+  /** Whether a newer job has taken the id of this dead one, or an older one has taken it back. */
   isTakenOver(job) {
     if (job.id === null || this.#windowMs === 0 || SQS_ID_HEADER in job.origin.headers) return false;
     const id = sentIdOf(job);
     return id !== null && (this.rivalOf(job) !== undefined || this.#successorsOf(job).length > 0);
   }
 
-  /** Returns the jobs that were sent after this one, and have taken its id. */
+  /** Returns the jobs that have taken the id since this one was sent. It is among them if it has taken the id back from another. */
   #successorsOf(job) {
     const id = sentIdOf(job);
-    const hasTakenId = (other) => (other.id === id && other.end !== "duplicate") || (other.hasTakenIdBack && sentIdOf(other) === id);
-    return this.queue.jobs.filter((other) => hasTakenId(other) && other.origin.timestamp > job.origin.timestamp);
+    const takenAtMsOf = (other) => {
+      if (sentIdOf(other) !== id || other.end === "duplicate") return 0;
+      return Math.max(other.id === id || other.hasTakenIdBack ? other.origin.timestamp : 0, other.tookIdFromOtherAtMs ?? 0);
+    };
+    return this.queue.jobs.filter((other) => takenAtMsOf(other) > job.origin.timestamp);
   }
 
   /** Returns the jobs to which the id may lead. Null stands for no job. */
   targetsOf(id) {
     const { queue } = this;
     const taken = this.#taken.get(id);
-    if (taken !== undefined && this.#nowMs < taken.endedAtMs + this.#windowMs) return [taken.job];
+    if (taken !== undefined && this.#nowMs < taken.endedAtMs + this.#windowMs)
+      return taken.isDead && this.#successorsOf(taken.job).length > 0 ? [null] : [taken.job];
     const unfinished = queue.unfinished.filter((job) => sentIdOf(job) === id);
     if (unfinished.length > 0) return unfinished;
     const dead = queue.inState("dead").filter((job) => job.id !== null && sentIdOf(job) === id);

@@ -52,6 +52,22 @@ const SEQUENCES = {
     CRASH,
     ...on("b", "runNow"),
   ],
+  "the newer job's window outlasts another death of the older": [
+    ...run("a", "reject"),
+    ...run("b", "ack"),
+    ...on("a", "runNow"),
+    RECEIVE,
+    ...on("a", "reject"),
+    send("c"),
+  ],
+  "the newer letter stays dead after the older job has run again": [
+    ...run("a", "reject"),
+    ...run("b", "reject"),
+    ...on("a", "runNow"),
+    RECEIVE,
+    ...on("a", "ack"),
+    REDRIVE,
+  ],
   "a redrive takes only the newer of two letters, and then no retry takes the older": [
     ...run("a", "reject"),
     ...run("b", "reject"),

@@ -53,6 +53,7 @@ export function noteUnfinishedId(
   if (isHolder && (isRedriven || isCopy))
     ({ isHolder, freePeriod } = claimOf(context, job, digest, isRedriven ? sinceMs : record.timestampMs));
   if (isHolder || (!isRedriven && !isCopy)) state.deadIds.noteNewJob(digest, record.timestampMs);
+  if (isHolder && isRedriven && sinceMs >= state.lookups.deathFreesIdsSinceMs()) state.deadIds.noteRedrive(digest, record.timestampMs, sinceMs);
   const { segmentId, offset, timestampMs } = originOf(job);
   const hasOutput = wantsOutput(record);
   const row = { position, digest, segmentId, offset, timestampMs, createdAtMs: createdAtOf(record), isHolder, hasOutput, freePeriod };
@@ -61,7 +62,11 @@ export function noteUnfinishedId(
     if (state.config.idIndex === "complete") state.configure({ ...state.config, idIndex: "partial" });
     return false;
   }
-  if (isHolder && hasOutput && state.config.settings.deduplicationMs > 0) state.originals.noteOriginal(digest, row);
+  const { deduplicationMs } = state.config.settings;
+  if (!isHolder || !hasOutput || deduplicationMs === 0) return true;
+  // The window of a newer job's success may outlast a job that has come back, and its duplicates still need its output.
+  const success = isRedriven || isCopy ? state.ids.otherSuccessOf(digest, row, sinceMs, deduplicationMs) : undefined;
+  if (success === undefined) state.originals.noteOriginal(digest, row);
   return true;
 }
 

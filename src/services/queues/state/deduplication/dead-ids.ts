@@ -1,6 +1,7 @@
 /**
- * The ids of the queue's dead letters, so that the queue notices when a newer job takes one over. A bulk redrive then skips the old letter,
- * whose job would repeat or undo the newer job's work, and a lookup no longer leads to it.
+ * The ids of the queue's dead letters, so that the queue notices when another job takes one over. A letter's id is taken over once another
+ * job with that id has been sent, or brought back, since the letter's own job was sent. That is never undone. A bulk redrive then skips
+ * the letter, whose job would repeat or undo the other job's work, and a lookup by the id no longer leads to it.
  *
  * A row is added when a job dies, and stays for as long as any dead letter has its id. `jobs/id-takeovers.ts` then removes it. That is not
  * stored before the next snapshot, so a load may bring the row back, which does no harm.
@@ -102,7 +103,7 @@ class TimesByDigest {
 const NO_ROWS = new TimesByDigest();
 
 export class DeadIds implements StateTable {
-  /** By digest, when the latest job was sent that has taken the id over, or 0 if none has. */
+  /** By digest, when the latest job was sent or redriven that has taken the id over, or 0 if none has. */
   #takenOverAtMs = NO_ROWS;
   /** During a removal, the rows that stay. They replace the table at its end. */
   #remaining: TimesByDigest | null = null;
@@ -118,7 +119,7 @@ export class DeadIds implements StateTable {
     return this.#takenOverAtMs.sizeBytes;
   }
 
-  /** Whether a newer job has taken the id from a dead one that was sent at this time. */
+  /** Whether another job has taken the id from a dead one that was sent at this time. */
   isTakenOver(digest: string, sentAtMs: number): boolean {
     return this.takeoverTimeOf(digest, sentAtMs) !== null;
   }
@@ -138,6 +139,11 @@ export class DeadIds implements StateTable {
     if (sentAtMs <= (this.#takenOverAtMs.get(digest) ?? sentAtMs)) return;
     this.#change({ digest, takenOverAtMs: sentAtMs });
     this.#newTakeovers.push(digest);
+  }
+
+  /** Call it for a dead job that runs again with its id. If it had lost the id, it now takes it from the letters of the newer jobs. */
+  noteRedrive(digest: string, sentAtMs: number, redrivenAtMs: number): void {
+    if (this.isTakenOver(digest, sentAtMs)) this.noteNewJob(digest, Math.floor(redrivenAtMs));
   }
 
   get hasNewTakeovers(): boolean {
