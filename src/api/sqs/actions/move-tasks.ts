@@ -19,7 +19,6 @@ import { parseReceipt } from "../../../services/queues/definitions/receipt.ts";
 import {
   copyIdHeader,
   fromDeadLetter,
-  isSqsMessage,
   movedHeadersOf,
   parentOf,
   sentIdBytesOf,
@@ -260,7 +259,8 @@ function isBeingErased(view: View, { settings }: Queue, { record, segmentId }: L
 /** Only a move back into the queue in which a job has died runs it again. The token need not be allowed to view that queue. */
 async function findAbandoned({ context }: Call, destination: string, messages: readonly LeasedJob[]): Promise<LeasedJob[]> {
   const candidates = messages.filter(({ record }) => {
-    const mayBeAbandoned = parentOf(record) !== null || (sentIdBytesOf(record) !== null && !isSqsMessage(record));
+    // The destination decides whether the id counts.
+    const mayBeAbandoned = parentOf(record) !== null || sentIdBytesOf(record) !== null;
     return mayBeAbandoned && headerText(record, DEAD_LETTER_HEADERS.queue) === destination;
   });
   if (candidates.length === 0) return [];

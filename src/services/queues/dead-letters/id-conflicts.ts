@@ -9,11 +9,12 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { formatRef, isSameOrigin, type JobOrigin, refPrefixOf } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../core/context.ts";
 import { sentIdDigestOf } from "../core/endings/ending-job.ts";
+import { isCreatedThroughSqs } from "../core/endings/sqs-queue.ts";
 import type { UnreadJob } from "../core/intake/backlog-duplicates.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { describeIdConflict } from "../core/intake/unfinished-id.ts";
 import type { DeadJobId, Job } from "../definitions/queue-service.ts";
-import { fromDeadLetter, isSqsMessage, jobIdOf, originOf } from "../definitions/record-headers.ts";
+import { canHoldId, fromDeadLetter, originOf } from "../definitions/record-headers.ts";
 import type { Position } from "../state/entries/entry.ts";
 import { isRedriving } from "../state/format/cursors.ts";
 import type { DeadLetterIndex } from "./lookup-index.ts";
@@ -27,9 +28,8 @@ export interface UnreadHolder {
 }
 
 /** Returns null if the job has no id that another could take over. */
-export function deadJobIdOf({ record }: Pick<Job, "record">): DeadJobId | null {
-  // The id of an SQS message only drops the repeats of a few minutes, and may be a hash of its body.
-  const digest = jobIdOf(record) === null || isSqsMessage(record) ? null : sentIdDigestOf(record);
+export function deadJobIdOf({ record }: Pick<Job, "record">, isSqsQueue: boolean): DeadJobId | null {
+  const digest = canHoldId(record, isSqsQueue) ? sentIdDigestOf(record) : null;
   return digest === null ? null : { digest, sentAtMs: record.timestampMs };
 }
 
@@ -46,6 +46,11 @@ export class IdConflicts {
     return state.config.settings.deduplicationMs > 0 && nowMs() >= state.lookups.deathFreesIdsSinceMs();
   }
 
+  /** Like `deadJobIdOf`, for a job of this queue. */
+  idOf(job: Pick<Job, "record">): DeadJobId | null {
+    return deadJobIdOf(job, isCreatedThroughSqs(this.context.state.config.settings));
+  }
+
   /**
    * Searches for an unfinished job with the id of this dead letter. It returns a check that throws `conflict` if there is one. That also
    * sees the jobs which are ingested after the search, so call it just before the letter is taken.
@@ -53,7 +58,7 @@ export class IdConflicts {
   async prepareCheck(letter: StoredRecord): Promise<() => void> {
     const { state, queue } = this.context;
     const dead = fromDeadLetter(letter);
-    const id = this.isEnforced ? deadJobIdOf(dead) : null;
+    const id = this.isEnforced ? this.idOf(dead) : null;
     if (id === null) return () => {};
     const origin = originOf(dead);
     const unread = (await this.findUnread([id.digest])).filter((job) => !isSameOrigin(job.origin, origin));
@@ -68,7 +73,7 @@ export class IdConflicts {
     if (digests.length === 0) return [];
     const redriven = (await this.findRedriven(digests)).flatMap(([position, letter]): UnreadHolder[] => {
       const job = fromDeadLetter(letter);
-      const id = deadJobIdOf(job);
+      const id = this.idOf(job);
       return id === null ? [] : [{ digest: id.digest, origin: originOf(job), isPending: () => this.isRedrivenAndUnread(position) }];
     });
     const { jobs, isComplete } = await this.intake.duplicates.findUnread(digests);

@@ -282,7 +282,9 @@ function deathOf(job: Job): Member["death"] {
   if (job.state !== "dead") return null;
   const retryTag = retryTagOf(job);
   if (retryTag === null || job.deadAtMs === undefined) throw unavailable("the dead letter of the job or of a descendant is being stored");
-  return { retryTag, atMs: job.deadAtMs, id: deadJobIdOf(job) };
+  // Families are sent by our own clients, so the id of a copy counts in any kind of queue.
+  const isSqsQueue = false;
+  return { retryTag, atMs: job.deadAtMs, id: deadJobIdOf(job, isSqsQueue) };
 }
 
 function awaitedChildrenOf(parent: Member, { calls, recordCount }: CallsRead): AwaitedChildren {

@@ -1,5 +1,6 @@
 /** A takeover of a dead job's id stands, whatever becomes of that job or of the one that has taken it. */
 import { expect, test } from "bun:test";
+import { formatCopyId, MOVE_HEADERS, SQS_ID_HEADER } from "../../../../src/wire/jobs.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { deadJob, kill, rerun } from "../recovery/dead-jobs.ts";
@@ -56,4 +57,20 @@ test("the id no longer leads to the dead job once a newer one has been cancelled
   await cluster.clock.advance(10);
   await queue.cancel(await queue.post({ id: "a" }));
   expect(await queue.refOf("a")).toBeNull();
+});
+
+test("a job that SQS's move task has copied keeps the protection of its id", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const headers = [
+    { name: SQS_ID_HEADER, value: "m" },
+    { name: MOVE_HEADERS.firstRef, value: "abc-0-0-1" },
+    { name: MOVE_HEADERS.firstMessageId, value: "a" },
+  ];
+  const copy = await deadJob(queue, [], { id: formatCopyId(9, 0, 1), headers });
+  await cluster.clock.advance(10);
+  const newer = await queue.post({ id: "a" });
+  expect(await queue.errorOf("POST", `/messages/${copy.ref}/retry`)).toContain(`while the unfinished job ${newer} has its id`);
+  await queue.ackAll();
+  expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 0, skipped: 1 });
 });

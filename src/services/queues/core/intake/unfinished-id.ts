@@ -10,18 +10,16 @@ import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import type { SentJob } from "../../definitions/queue-service.ts";
 import {
+  canHoldId,
   createdAtOf,
   fromDeadLetter,
   hasCopyId,
-  isSqsMessage,
-  jobIdOf,
   originOf,
   sentIdOf,
   wantsOutput,
 } from "../../definitions/record-headers.ts";
 import type { Position } from "../../state/entries/entry.ts";
 import type { UnfinishedId } from "../../state/format/record.ts";
-import type { QueueState } from "../../state/state.ts";
 import type { QueueContext } from "../context.ts";
 import { reclaimId } from "../endings/ended-ids.ts";
 import { jobOfRecord, lineageOf, sentIdDigestOf } from "../endings/ending-job.ts";
@@ -48,7 +46,7 @@ export function noteUnfinishedId(
   const digest = (isCopy ? null : ownDigest) ?? sentIdDigestOf(record);
   if (digest === null) return true;
 
-  let isHolder = canHoldId(state, record);
+  let isHolder = canHoldId(record, isCreatedThroughSqs(state.config.settings));
   let freePeriod: UnfinishedId["freePeriod"];
   if (isHolder && (isRedriven || isCopy))
     ({ isHolder, freePeriod } = claimOf(context, job, digest, isRedriven ? sinceMs : record.timestampMs));
@@ -68,12 +66,6 @@ export function noteUnfinishedId(
   const success = isRedriven || isCopy ? state.ids.otherSuccessOf(digest, row, sinceMs, deduplicationMs) : undefined;
   if (success === undefined) state.originals.noteOriginal(digest, row);
   return true;
-}
-
-/** SQS's task for moving dead letters marks every copy as its message, even that of a job which was not sent through SQS. */
-export function canHoldId(state: QueueState, record: StoredRecord): boolean {
-  if (jobIdOf(record) === null) return false;
-  return !isSqsMessage(record) || (hasCopyId(record) && !isCreatedThroughSqs(state.config.settings));
 }
 
 /** Whether the id is still free for a job that was redriven, moved or rerun at `atMs`. */
@@ -98,7 +90,7 @@ export function idConflictOf(context: IdContext, streamId: number, stored: Store
   if (!isRedriven && !hasCopyId(stored)) return null;
   const atMs = isRedriven ? sinceMs : stored.timestampMs;
   const job: SentJob = isRedriven ? fromDeadLetter(stored) : { record: stored, segmentId: state.segmentIdOf(streamId) };
-  const digest = canHoldId(state, job.record) ? sentIdDigestOf(job.record) : null;
+  const digest = canHoldId(job.record, isCreatedThroughSqs(state.config.settings)) ? sentIdDigestOf(job.record) : null;
   if (digest === null || atMs < state.lookups.deathFreesIdsSinceMs() || getsIdBack(context, job, digest, atMs)) return null;
   const holder = state.ids.holderOf(digest);
   return holder === undefined ? null : describeIdConflict(job.record, formatRef(refPrefixOf(queue), holder));

@@ -12,6 +12,7 @@ import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
 import { requireCurrentView } from "../../../../metadata/log/refresh-view.ts";
 import { formatRef, isSameOrigin, type JobOrigin, parseRef, refPrefixOf } from "../../../../wire/jobs.ts";
 import type { QueueContext } from "../../core/context.ts";
+import { isCreatedThroughSqs } from "../../core/endings/sqs-queue.ts";
 import { deadJobIdOf } from "../../dead-letters/id-conflicts.ts";
 import type { DeadLetterReader } from "../../dead-letters/reader.ts";
 import type { Job } from "../../definitions/queue-service.ts";
@@ -84,7 +85,8 @@ export class AbandonedChildren {
         for (const [index, { at }] of ofPrefix.entries()) if (done?.result[index] === false) verdicts[at] = false;
       }
     }
-    const ids = jobs.map((job, at) => (verdicts[at] || job.deadAtMs === undefined ? null : deadJobIdOf(job)));
+    const isSqsQueue = isCreatedThroughSqs(this.context.state.config.settings);
+    const ids = jobs.map((job, at) => (verdicts[at] || job.deadAtMs === undefined ? null : deadJobIdOf(job, isSqsQueue)));
     const areTakenOver = await this.deps.idTakeovers.check(ids);
     return verdicts.map((isAbandoned, at) => isAbandoned || areTakenOver[at] === true);
   }

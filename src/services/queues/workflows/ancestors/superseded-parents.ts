@@ -9,7 +9,6 @@
 import { ignorePicoError, PicoError } from "../../../../lib/errors.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { QueueContext } from "../../core/context.ts";
-import { deadJobIdOf } from "../../dead-letters/id-conflicts.ts";
 import type { DeadLetters } from "../../dead-letters/wiring.ts";
 import type { Job } from "../../definitions/queue-service.ts";
 import { firstOriginOf, fromDeadLetter, originOf } from "../../definitions/record-headers.ts";
@@ -139,7 +138,8 @@ export class SupersededParents {
    * since then is spared, and every child of the other job is later.
    */
   #endTimeOf(dead: Job): number | null {
-    const id = this.deps.deadLetters.idConflicts.isEnforced ? deadJobIdOf(dead) : null;
+    const { idConflicts } = this.deps.deadLetters;
+    const id = idConflicts.isEnforced ? idConflicts.idOf(dead) : null;
     const takenOverAtMs = id === null ? null : this.context.state.deadIds.takeoverTimeOf(id.digest, id.sentAtMs);
     return takenOverAtMs === null ? null : Math.min(dead.deadAtMs ?? takenOverAtMs, takenOverAtMs) - 1;
   }
