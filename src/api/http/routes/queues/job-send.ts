@@ -111,7 +111,7 @@ export const send = routeOf(FAMILY)({
   isDestructive: true,
   traffic: "append",
   summary: "Send a job",
-  description: 
+  description:
     "Appends one record to the queue's source. Only an `id` makes the request safe to repeat: the repeat is dropped while the first job " +
     "is unfinished, and after its success until `deduplicationMs` after its send. If the first job has died, the repeat runs.",
   body: { description: "The members of a record in a JSON batch, and the job's options.", schema: NewJob, example: { body: "hello" } },

@@ -9,15 +9,7 @@ import type { StoredRecord } from "../../../../engine/records/record.ts";
 import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import type { SentJob } from "../../definitions/queue-service.ts";
-import {
-  canHoldId,
-  createdAtOf,
-  fromDeadLetter,
-  hasCopyId,
-  originOf,
-  sentIdOf,
-  wantsOutput,
-} from "../../definitions/record-headers.ts";
+import { canHoldId, createdAtOf, fromDeadLetter, hasCopyId, originOf, sentIdOf, wantsOutput } from "../../definitions/record-headers.ts";
 import type { Position } from "../../state/entries/entry.ts";
 import type { UnfinishedId } from "../../state/format/record.ts";
 import type { QueueContext } from "../context.ts";
@@ -51,7 +43,8 @@ export function noteUnfinishedId(
   if (isHolder && (isRedriven || isCopy))
     ({ isHolder, freePeriod } = claimOf(context, job, digest, isRedriven ? sinceMs : record.timestampMs));
   if (isHolder || (!isRedriven && !isCopy)) state.deadIds.noteNewJob(digest, record.timestampMs);
-  if (isHolder && isRedriven && sinceMs >= state.lookups.deathFreesIdsSinceMs()) state.deadIds.noteRedrive(digest, record.timestampMs, sinceMs);
+  if (isHolder && isRedriven && sinceMs >= state.lookups.deathFreesIdsSinceMs())
+    state.deadIds.noteRedrive(digest, record.timestampMs, sinceMs);
   const { segmentId, offset, timestampMs } = originOf(job);
   const hasOutput = wantsOutput(record);
   const row = { position, digest, segmentId, offset, timestampMs, createdAtMs: createdAtOf(record), isHolder, hasOutput, freePeriod };
