@@ -221,6 +221,12 @@ async def after_a_sleep_has_begun(job):
     await asyncio.gather(job.sleep_async("deadline", HOUR), take(job))
 
 
+async def in_a_race_with_an_earlier_sleep(job):
+    deadline = asyncio.create_task(job.sleep_async("deadline", HOUR))
+    await job.step_async("greet", lambda: None)
+    await asyncio.wait([deadline, asyncio.create_task(take(job))], return_when=asyncio.FIRST_COMPLETED)
+
+
 async def cancelled(job):
     task = asyncio.create_task(take(job))
     await asyncio.sleep(0)
@@ -242,6 +248,7 @@ def in_a_pool(job):
         (in_a_pool, "runs in a task or a thread of its own"),
         (beside_a_step, "is still open at the start of 'ship'"),
         (after_a_sleep_has_begun, "starts while 'deadline' is open"),
+        (in_a_race_with_an_earlier_sleep, "starts outside the handler's own task or thread while 'deadline' is open"),
         (cancelled, "was cancelled"),
     ],
 )
@@ -266,6 +273,17 @@ def test_a_handler_that_ends_while_a_thread_waits_does_not_succeed(queue, error,
     [first] = send(queue, "first")
     queue.work(handle, until_empty=True, sleep_after=HOUR, on_error=lambda *_: None)
     assert expected in first.describe().error
+
+
+def test_a_next_may_follow_a_race_of_tasks_whose_loser_is_open(queue):
+    async def handle(job):
+        sleeps = [asyncio.create_task(job.sleep_async(name, seconds)) for name, seconds in (("loser", HOUR), ("winner", 0))]
+        await asyncio.wait(sleeps, return_when=asyncio.FIRST_COMPLETED)
+        return await take(job)
+
+    first, _ = send(queue, "start", "a")
+    queue.work(handle, until_empty=True)
+    assert first.result(0) == "a"
 
 
 def test_a_handler_may_take_messages_on_an_event_loop_or_a_thread_of_its_own(queue):

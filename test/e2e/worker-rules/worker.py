@@ -116,7 +116,7 @@ class ScenarioWorker:
             case "misuse next":
                 asyncio.run(misuse_next(job, action["beside"]))
             case "leave a loser":
-                asyncio.run(self.leave_loser(job, action))
+                self.leave_loser(job, action)
             case "report":
                 job.report(build(action.get("value")))
             case "throw":
@@ -204,17 +204,22 @@ class ScenarioWorker:
         except futures.TimeoutError:
             self.perform_all(job, action["fallback"])
 
-    async def leave_loser(self, job, action):
+    def leave_loser(self, job, action):
         seconds = action["ms"] / 1000
         losers = {
-            "sleep": lambda: job.sleep_async("loser", seconds),
-            "wait": lambda: job.wait_for_async("loser", seconds),
-            "call": lambda: job.call_async("loser", self.queue, [], delay=seconds),
+            "sleep": lambda: job.sleep("loser", seconds),
+            "wait": lambda: job.wait_for("loser", seconds),
+            "call": lambda: job.call("loser", self.queue, [], delay=seconds),
         }
-        tasks = [asyncio.create_task(losers[action["loser"]]()), asyncio.create_task(job.sleep_async("winner", 0))]
-        winners, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        winners.pop().result()
-        await asyncio.to_thread(self.perform_all, job, action["sequel"])
+        pool = futures.ThreadPoolExecutor()
+        loser = pool.submit(losers[action["loser"]])
+        # A thread that began only after the winner's result would start together with the sequel.
+        while not loser.done() and all(step.name != "loser" for step in self.queue.job(job.ref).steps(calls=True)):
+            time.sleep(0.01)
+        branches = [loser, pool.submit(job.sleep, "winner", 0)]
+        pool.shutdown(wait=False)
+        futures.wait(branches, return_when=futures.FIRST_COMPLETED).done.pop().result()
+        self.perform_all(job, action["sequel"])
 
     async def gather_steps(self, job, count):
         steps = [job.step_async(f"item {index}", self.run_step, job, {}) for index in range(count)]

@@ -196,7 +196,12 @@ describe("a next that is not awaited alone", () => {
     ["together with a wait", (job) => Promise.race([job.waitFor("approval", HOUR_MS), inFunction(job)]), 'starts while "approval" is open'],
     [
       "after a race that a step has lost",
-      (job) => Promise.race([job.step("slow", () => Bun.sleep(2000)), job.sleep("pause", 0)]).then(() => inFunction(job)),
+      async (job) => {
+        const slow = Promise.withResolvers();
+        await Promise.race([job.step("slow", () => slow.promise), job.sleep("pause", 0)]);
+        slow.resolve();
+        await inFunction(job);
+      },
       'starts while "slow" is open',
     ],
     [

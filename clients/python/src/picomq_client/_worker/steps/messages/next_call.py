@@ -68,7 +68,8 @@ class NextCall(Call):
 def check_alone(call: Call, open_calls: OpenCalls, seen: int) -> None:
     """Takes a new call, and `Order.seen`. Nothing may start while a `next` is open, or together with one.
 
-    A sleep, wait or call from before the handler's last result may still be open, as the loser of a race is.
+    A sleep, wait or call from before the handler's last result may still be open, as the loser of a race is. Then only the handler's own
+    task or thread may call `next`, because any other may be in a race with that call.
     """
     if isinstance(open_calls.lone_call, NextCall):
         raise open_calls.lone_call.not_alone(f"is still open at the start of {call.name!r}")
@@ -78,3 +79,5 @@ def check_alone(call: Call, open_calls: OpenCalls, seen: int) -> None:
         raise checks.wait_in_step(call.name, call.ancestors[-1].name)
     if (rival := next((other for other in open_calls.every() if other.type == "step" or other.seen == seen), None)) is not None:
         raise call.not_alone(f"starts while {rival.name!r} is open")
+    if not call.is_from_handler and (earlier := open_calls.every()):
+        raise call.not_alone(f"starts outside the handler's own task or thread while {earlier[0].name!r} is open")
