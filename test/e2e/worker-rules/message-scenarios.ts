@@ -1,4 +1,5 @@
 /** The scenarios in which a handler takes the next jobs of its key with `next`. See `scenarios.ts`. */
+import { TAKING_MS_MAX } from "../../../src/services/queues/workflows/messages/taking-times.ts";
 import { serverError } from "./injector.ts";
 import type { Action, Scenario } from "./scenario.ts";
 
@@ -101,6 +102,25 @@ const TAKING: readonly Scenario[] = [
     messages: ["a", "b"],
     handler: [{ do: "stop the worker" }, { do: "pause", ms: 500 }, next("first"), next("second")],
     expected: { job: "ready", notes: "took a", reported: "" },
+  },
+  {
+    name: "a job that has been taking messages for a while lets a job of another key run",
+    settings: { ordered: true, fair: true },
+    options: { concurrency: 1 },
+    messages: ["a", "b"],
+    handler: [
+      next("first"),
+      {
+        do: "step",
+        name: "reply",
+        body: [
+          { do: "send", to: "own", handler: [{ do: "note", text: "other" }] },
+          { do: "pause", ms: TAKING_MS_MAX + 100 },
+        ],
+      },
+      next("second"),
+    ],
+    expected: { job: "succeeded", notes: "took a, other, took a, took b", reported: "" },
   },
   {
     // Nothing else restarts the timeout, because the job never has to wait.

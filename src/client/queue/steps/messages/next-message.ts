@@ -107,6 +107,8 @@ export class NextMessages {
     const { delivery, log, store } = this.host;
     // A stream of messages could keep a stopping worker from ending. It still takes one, so that every delivery gets further.
     if (this.deps.worker.isStopped && this.#hasTaken) throw new SnoozeError(0);
+    // It could also keep the slot from other jobs, so the queue chooses again.
+    if (offer.othersAreReady === true) throw new SnoozeError(0);
     try {
       this.#accepted = { body: offer.value, parsed: this.#parse(offer.value) };
     } catch (cause) {

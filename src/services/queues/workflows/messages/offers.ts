@@ -13,15 +13,16 @@
  * - A job is taken only while a worker has the taker, or is about to get it. Until then it can be cancelled, and outlasts its taker.
  * - Only the job directly behind the taker is offered, so a job that cannot be taken is never overtaken.
  * - A wait does not time out while a message that came in time can be taken, or may still be unread.
+ * - A taker that has been taking messages for a while is asked to make way for the jobs that would be delivered before it.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
-import { EMPTY_BYTES } from "../../../../lib/bytes.ts";
+import { settlesWithin } from "../../../../lib/clock.ts";
 import { PicoError } from "../../../../lib/errors.ts";
 import { requireFeature } from "../../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../../metadata/commands/stream-options.ts";
 import { formatRef, isSameOrigin, type JobOrigin, refPrefixOf, STEPS_VERSION, waitsForNext } from "../../../../wire/jobs.ts";
 import { streamsOf } from "../../../cluster/units.ts";
-import { type QueueContext, sentJobOfEntry } from "../../core/context.ts";
+import type { QueueContext } from "../../core/context.ts";
 import { firstOriginOfEntry, originOfEntry } from "../../core/endings/ending-job.ts";
 import type { Intake } from "../../core/intake/intake.ts";
 import type { Job, NewStep, Offer, ReceiveRequest } from "../../definitions/queue-service.ts";
@@ -33,9 +34,13 @@ import type { StepStreams } from "../steps/step-streams.ts";
 import type { Messages } from "../steps/steps.ts";
 import { type Waits, wake } from "../steps/waits.ts";
 import { HAS_RUN, readMessage } from "./takeable.ts";
+import { TakerKeys } from "./taker-keys.ts";
 import type { Takes } from "./takes.ts";
+import { TakingTimes } from "./taking-times.ts";
 
 const DECLINED = "the worker of that job has declined it, as it does if the body does not match its schema";
+/** How long a take waits for a request about the message's own steps. Its worker then gets the offer again. */
+const LOCK_WAIT_MS = 100;
 
 /** The job behind a taker, if it can be taken. */
 interface Candidate {
@@ -69,8 +74,8 @@ interface OffersDeps {
 export class Offers implements Messages {
   /** By message, why it is not offered. It is not stored, because its record or its taker's worker tells that again. */
   readonly #refusals = new WeakMap<Entry, Refusal>();
-  /** The keys of takers. A taker's record may be days old, and would otherwise be fetched from the object store for each message. */
-  readonly #keys = new WeakMap<Entry, Uint8Array>();
+  readonly #keys: TakerKeys;
+  readonly #takingTimes: TakingTimes;
   /** The takers whose steps have messages that they have yet to reach. A new message must not overtake those. */
   readonly #withKeptMessages = new WeakSet<Entry>();
   /** By taker, the name of its wait with `takesAny`. It is not stored, because an offer has the same outcome. */
@@ -81,7 +86,10 @@ export class Offers implements Messages {
   constructor(
     private readonly context: QueueContext,
     private readonly deps: OffersDeps,
-  ) {}
+  ) {
+    this.#keys = new TakerKeys(context);
+    this.#takingTimes = new TakingTimes(context.clock);
+  }
 
   beginWait(taker: Entry, { name, takesAny }: NewStep): void {
     const problem = "the job cannot wait for the next job of its key";
@@ -103,10 +111,19 @@ export class Offers implements Messages {
   async offerTo(taker: Entry): Promise<Offer | null> {
     this.wakeIfPaused(taker);
     const candidate = this.mayOffer(taker) ? await this.#examine(taker) : null;
-    const { withOffer } = this.context.state.entries.takers;
-    if (candidate !== null && this.#isNewOffer(taker, candidate.entry)) withOffer.add(taker);
-    else withOffer.delete(taker);
-    return candidate === null ? null : { ref: this.#refOf(candidate.origin), value: candidate.value };
+    const { entries } = this.context.state;
+    const othersAreReady = candidate !== null && this.#shouldMakeWay(taker);
+    if (othersAreReady) entries.takeRankOf(taker, candidate.entry);
+    if (candidate !== null && (this.#isNewOffer(taker, candidate.entry) || othersAreReady)) entries.takers.withOffer.add(taker);
+    else entries.takers.withOffer.delete(taker);
+    if (candidate === null) return null;
+    return { ref: this.#refOf(candidate.origin), value: candidate.value, ...(othersAreReady && { othersAreReady }) };
+  }
+
+  /** A taker that would be the next to be delivered keeps its slot, and so saves a replay. */
+  #shouldMakeWay(taker: Entry): boolean {
+    const message = taker.next;
+    return message !== null && this.#takingTimes.isOver(taker) && this.context.state.entries.hasReadyBefore(taker, message);
   }
 
   /**
@@ -155,7 +172,7 @@ export class Offers implements Messages {
     const { streams } = this.deps;
     const wait = this.#takingAny.get(taker);
     const first = wait === undefined ? null : firstOriginOfEntry(state, taker);
-    if (wait === undefined || first === null || !this.mayOffer(taker)) return null;
+    if (wait === undefined || first === null || !this.mayOffer(taker) || this.#shouldMakeWay(taker)) return null;
     // If this fails, an offer follows.
     this.#takingAny.delete(taker);
     const name = streams.nameOf(first);
@@ -174,8 +191,20 @@ export class Offers implements Messages {
     // An append of the wait's end may have failed, and been stored all the same. The entry then still shows the wait.
     const isWaiting = waits.findOpenNext(wait) !== undefined;
     const candidate = isWaiting && this.mayOffer(taker) ? await this.#examine(taker) : null;
-    // Anything may have changed during the read. From here to the start of the take, nothing is awaited.
-    if (candidate === null || taker.next !== candidate.entry || !this.mayOffer(taker) || !isWanted(candidate.origin)) return false;
+    if (candidate === null) return false;
+    // A request that has locked the message's own steps may be about to store a signal there.
+    const { state, clock, nowMs } = this.context;
+    const { streams } = this.deps;
+    const stepsOfMessage = streams.nameOf(candidate.origin);
+    if (streams.isBusy(stepsOfMessage)) await settlesWithin(clock, streams.catchUp(stepsOfMessage), LOCK_WAIT_MS);
+    if (streams.isBusy(stepsOfMessage)) {
+      // Nothing else would wake the taker once that request is over.
+      wake(state, taker, nowMs());
+      return false;
+    }
+    // Anything may have changed meanwhile. From here to the start of the take, nothing is awaited.
+    if (taker.next !== candidate.entry || !this.mayOffer(taker) || !isWanted(candidate.origin)) return false;
+    this.#takingTimes.noteTake(taker);
     return this.deps.takes.take(taker, candidate, wait, tail);
   }
 
@@ -237,9 +266,10 @@ export class Offers implements Messages {
     if (refusal?.taker === taker && (refusal.leaseId ?? taker.leaseId) === taker.leaseId) return refusal.reason;
     const origin = originOfEntry(state, message);
     if (origin === null || message.leaseId !== 0 || !state.isSource(message.streamId)) return HAS_RUN;
-    if (streams.mayExistSoon(streams.nameOf(origin))) return "it has been sent a signal, which only its own handler can get";
+    if (streams.exists(streams.nameOf(origin))) return "it has been sent a signal, which only its own handler can get";
     if (this.#withKeptMessages.has(taker)) return "the waiting job has yet to reach earlier messages, which a rerun or a restore has kept";
-    // In these two cases the taker would be lost at its next delivery, and its messages with it.
+    // In these cases the taker is about to be cancelled or lost, and its messages with it.
+    if (this.#keys.isBeingErased(taker)) return "the waiting job is being erased";
     if (this.#isSourceCompacted) return "the source is compacted";
     return state.isRemoved(taker) ? "the record of the waiting job has been removed" : null;
   }
@@ -250,11 +280,11 @@ export class Offers implements Messages {
     const entry = taker.next;
     const origin = entry === null ? null : originOfEntry(state, entry);
     if (entry === null || origin === null || this.#reasonAgainst(taker, entry) !== null) return null;
-    const [key, record] = await Promise.all([this.#keyOf(taker), records.loadOne(entry)]);
+    const [key, record] = await Promise.all([this.#keys.keyOf(taker), records.loadOne(entry)]);
     if (key === null || record === null) return this.#refuse(taker, entry, "its record, or that of the waiting job, has been removed");
     const body = readMessage(record, key);
     if ("reason" in body) return this.#refuse(taker, entry, body.reason);
-    if (taker.next !== entry) return null;
+    if (taker.next !== entry || this.#reasonAgainst(taker, entry) !== null) return null;
     // A read takes a record out of the cache, and the take that follows an offer needs it again.
     records.remember(entry, record);
     return { entry, origin, record, value: body.value };
@@ -263,18 +293,6 @@ export class Offers implements Messages {
   #refuse(taker: Entry, message: Entry, reason: string): null {
     this.#refusals.set(message, { taker, reason });
     return null;
-  }
-
-  /** Returns null if the taker's record is gone. */
-  async #keyOf(taker: Entry): Promise<Uint8Array | null> {
-    const known = this.#keys.get(taker);
-    if (known !== undefined) return known;
-    const record = await this.context.records.loadOne(taker);
-    if (record === null) return null;
-    // The copy does not keep the record's page in memory.
-    const key = Uint8Array.from(sentJobOfEntry(this.context, taker, record).record.key ?? EMPTY_BYTES);
-    this.#keys.set(taker, key);
-    return key;
   }
 
   #isPaused({ keyHash }: Entry): boolean {

@@ -66,6 +66,11 @@ export class StepStreams extends StepReader {
     return this.#locks.isBusy(name);
   }
 
+  /** Resolves when the requests that hold or await this stream's lock now are over. */
+  catchUp(name: string): Promise<void> {
+    return this.#locks.catchUp(name);
+  }
+
   /** Whether the stream exists, or a request in flight may be about to create it. */
   mayExistSoon(name: string): boolean {
     return this.exists(name) || this.isBusy(name);

@@ -52,6 +52,8 @@ class Offer:
     ref: str
     #: Its body.
     value: object
+    #: The job has been taking messages for a while, and other jobs wait for a worker.
+    others_are_ready: bool = False
 
 
 #: An attempt tells the caller of a step to call its function, and an offer tells that of a `next` to check a body.
