@@ -25,7 +25,6 @@ import { jobIdOf, uniqueNameOf } from "../../definitions/record-headers.ts";
 import type { Entry, Position } from "../../state/entries/entry.ts";
 import { keyHashOf } from "../../state/entries/key-slots.ts";
 import { OVERRIDES_MAX } from "../../state/entries/offset-overrides.ts";
-import { lacksMessage } from "../../state/entries/takers.ts";
 import { hasRoomForMessage } from "../capacity.ts";
 import type { QueueContext } from "../context.ts";
 import { NEVER } from "../task.ts";
@@ -99,13 +98,13 @@ export class MessageFinder {
   }
 
   /**
-   * Whether the taker has an entry behind it, or else no job of its key that was sent by `untilMs` is unread. It reads for a short time to
-   * find out, so look at `taker.next` only afterwards.
+   * Whether the taker's message has an entry, or else no job of its key that was sent by `untilMs` is unread. It reads for a short time to
+   * find out, so look for that entry only afterwards.
    */
   async isNextKnown(taker: Entry, untilMs: number): Promise<boolean> {
     const earlierPassCount = this.#passCount;
     const isKnown = (): boolean => {
-      if (taker.next !== null) return true;
+      if (this.context.state.entries.takers.messageOf(taker) !== null) return true;
       const pass = this.#lastComplete;
       return pass !== null && (pass.number > earlierPassCount || pass.startedAtMs > untilMs) && this.#isUpToScan(taker);
     };
@@ -156,8 +155,9 @@ export class MessageFinder {
 
   /** Forgets what is of no more use. */
   keepUp(): void {
+    const { takers } = this.context.state.entries;
     this.index.prune();
-    for (const taker of this.#postponed) if (!lacksMessage(taker)) this.#postponed.delete(taker);
+    for (const taker of this.#postponed) if (!takers.lacksMessage(taker)) this.#postponed.delete(taker);
   }
 
   /** Resolves once the records that are being read now have been ingested or passed over. */
@@ -279,17 +279,18 @@ export class MessageFinder {
 
   /** Ingests the taker's message, if the scan has passed it. */
   async #search(taker: Entry): Promise<void> {
+    const { takers } = this.context.state.entries;
     for (const position of this.index.find(taker.keyHash)) {
-      if (!lacksMessage(taker) || this.#postponed.has(taker)) break;
+      if (!takers.lacksMessage(taker) || this.#postponed.has(taker)) break;
       if (position === "gap") this.#postponed.add(taker);
       else if (this.#isUnread(position)) {
         const record = await this.context.records.loadOne(position);
         if (record === null || keyHashOf(record.key) !== taker.keyHash) continue;
         await this.#reviewIds(position.streamId, record);
-        if (lacksMessage(taker)) this.#ingest(taker, position.streamId, record);
+        if (takers.lacksMessage(taker)) this.#ingest(taker, position.streamId, record);
       }
     }
-    this.context.state.entries.takers.unsearched.delete(taker);
+    takers.unsearched.delete(taker);
   }
 
   /** Ingests the page's messages, and moves the scan past it. If this fails, the page is read again. */
@@ -309,8 +310,10 @@ export class MessageFinder {
 
   /** Returns the taker whose message the record is, provided that the scan has just reached the record. */
   #findTakerOf({ key }: StoredRecord): Entry | null {
-    const last = key === null ? undefined : this.context.state.entries.lastOfKey(keyHashOf(key));
-    return last !== undefined && lacksMessage(last) && this.#isUpToScan(last) ? last : null;
+    const { entries } = this.context.state;
+    const last = key === null ? undefined : entries.lastOfKey(keyHashOf(key));
+    const taker = last === undefined ? null : entries.takers.takerAfter(last);
+    return taker !== null && this.#isUpToScan(taker) ? taker : null;
   }
 
   /** Does what the cursor would have done before it reached the record. An unread job of another key may have the same id. */
@@ -323,7 +326,7 @@ export class MessageFinder {
     if (idReview.isNeeded([record])) await idReview.run([record]);
   }
 
-  /** The record may turn out to be no job, as a duplicate does. The taker then still lacks its message. */
+  /** The record may turn out to be no job, as a duplicate does, or one that the taker passes over. The taker then still lacks its message. */
   #ingest(taker: Entry, streamId: number, record: StoredRecord): void {
     const { state } = this.context;
     const position = { streamId, offset: record.offset };

@@ -2,18 +2,16 @@
  * Keeps track of the takers of an ordered queue. A taker is a job that waits with `job.next` for the next job of its key, which is then
  * called a message. Nothing here is stored, because the wait is in the entry's traits.
  *
- * `EntryTable` wakes a taker when the entry behind it is due, and `core/intake/message-finder.ts` sees to it that the message gets an entry.
+ * The message is the entry behind the taker, with one exception. A redriven or rerun job joins the end of its key's chain, and is never taken.
+ * If the taker has never died, such a job ran before it, and so is older than all its messages. The taker then passes over it.
+ *
+ * `EntryTable` wakes a taker when its message is due, and `core/intake/message-finder.ts` sees to it that the message gets an entry.
  */
 import { waitsForNext } from "../../../../wire/jobs.ts";
 import type { Entry } from "./entry.ts";
 
 export function isTaker({ keyHash, state, traits }: Entry): boolean {
   return keyHash !== 0 && waitsForNext(traits?.wait) && state !== "dead" && state !== "settled";
-}
-
-/** Whether the entry is a taker whose message, if there is one, has not been ingested. */
-export function lacksMessage(entry: Entry): boolean {
-  return entry.next === null && isTaker(entry);
 }
 
 export class Takers {
@@ -27,8 +25,43 @@ export class Takers {
   #count = 0;
   readonly #wokenLeased: Entry[] = [];
 
+  constructor(private readonly isSource: (streamId: number) => boolean) {}
+
   get count(): number {
     return this.#count;
+  }
+
+  /** Whether the entry is that of a job that has been redriven or rerun. */
+  hasDied({ streamId, traits }: Entry): boolean {
+    return traits?.firstOrigin !== undefined || !this.isSource(streamId);
+  }
+
+  /** Returns the only entry that the taker may take next. */
+  messageOf(taker: Entry): Entry | null {
+    let message = taker.next;
+    if (this.hasDied(taker)) return message;
+    while (message !== null && this.hasDied(message)) message = message.next;
+    return message;
+  }
+
+  /** Returns the taker whose message the entry is. */
+  takerOf(message: Entry): Entry | null {
+    const { previous } = message;
+    if (this.#count === 0 || previous === null) return null;
+    if (this.hasDied(message)) return isTaker(previous) && this.hasDied(previous) ? previous : null;
+    return this.takerAfter(previous);
+  }
+
+  /** Returns the taker whose message would be a new job directly behind this entry. */
+  takerAfter(entry: Entry): Entry | null {
+    let first = entry;
+    while (first.previous !== null && this.hasDied(first)) first = first.previous;
+    return isTaker(first) && (first === entry || !this.hasDied(first)) ? first : null;
+  }
+
+  /** Whether the entry is a taker whose message, if there is one, has not been ingested. */
+  lacksMessage(entry: Entry): boolean {
+    return isTaker(entry) && this.messageOf(entry) === null;
   }
 
   /** Call it after any change that may have made the entry a taker, or ended that. */
@@ -36,7 +69,7 @@ export class Takers {
     if (isTaker(entry) === wasTaker) return;
     this.#count += wasTaker ? -1 : 1;
     if (wasTaker) this.unsearched.delete(entry);
-    else if (entry.next === null) this.unsearched.add(entry);
+    else if (this.messageOf(entry) === null) this.unsearched.add(entry);
   }
 
   get hasWokenLeased(): boolean {

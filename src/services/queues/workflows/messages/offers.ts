@@ -11,7 +11,7 @@
  *
  * Invariants:
  * - A job is taken only while a worker has the taker, or is about to get it. Until then it can be cancelled, and outlasts its taker.
- * - Only the job directly behind the taker is offered, so a job that cannot be taken is never overtaken.
+ * - Only the job behind the taker is offered, so a job that cannot be taken is overtaken only if it is older (`state/entries/takers.ts`).
  * - A wait does not time out while a message that came in time can be taken, or may still be unread.
  * - A taker that has been taking messages for a while is asked to make way for the jobs that would be delivered before it.
  */
@@ -122,7 +122,7 @@ export class Offers implements Messages {
 
   /** A taker that would be the next to be delivered keeps its slot, and so saves a replay. */
   #shouldMakeWay(taker: Entry): boolean {
-    const message = taker.next;
+    const message = this.#messageOf(taker);
     return message !== null && this.#takingTimes.isOver(taker) && this.context.state.entries.hasReadyBefore(taker, message);
   }
 
@@ -140,9 +140,10 @@ export class Offers implements Messages {
   }
 
   decline(taker: Entry, ref: string): void {
-    const origin = taker.next === null ? null : originOfEntry(this.context.state, taker.next);
-    if (taker.next === null || origin === null || this.#refOf(origin) !== ref) return;
-    this.#refusals.set(taker.next, { taker, reason: DECLINED, leaseId: taker.leaseId });
+    const message = this.#messageOf(taker);
+    const origin = message === null ? null : originOfEntry(this.context.state, message);
+    if (message === null || origin === null || this.#refOf(origin) !== ref) return;
+    this.#refusals.set(message, { taker, reason: DECLINED, leaseId: taker.leaseId });
     this.context.state.entries.takers.withOffer.delete(taker);
   }
 
@@ -203,7 +204,7 @@ export class Offers implements Messages {
       return false;
     }
     // Anything may have changed meanwhile. From here to the start of the take, nothing is awaited.
-    if (taker.next !== candidate.entry || !this.mayOffer(taker) || !isWanted(candidate.origin)) return false;
+    if (this.#messageOf(taker) !== candidate.entry || !this.mayOffer(taker) || !isWanted(candidate.origin)) return false;
     this.#takingTimes.noteTake(taker);
     return this.deps.takes.take(taker, candidate, wait, tail);
   }
@@ -216,11 +217,11 @@ export class Offers implements Messages {
   async holdsBackTimeout(taker: Entry, untilMs: number): Promise<boolean> {
     if (!(await this.deps.intake.messages.isNextKnown(taker, untilMs))) return true;
     for (;;) {
-      const { next } = taker;
+      const next = this.#messageOf(taker);
       if (next === null || next.sinceMs > untilMs) return false;
       await this.#examine(taker);
       // A message that is only paused or withheld has no refusal.
-      if (taker.next === next) return this.#reasonAgainst(taker, next) === null;
+      if (this.#messageOf(taker) === next) return this.#reasonAgainst(taker, next) === null;
     }
   }
 
@@ -231,12 +232,14 @@ export class Offers implements Messages {
     const found = await this.deps.jobs.findLatest(originOf(job));
     const entry = found === null ? undefined : state.entries.find(found.streamId, found.offset);
     const taker = entry === undefined ? undefined : headOf(entry);
-    if (taker === undefined || taker === entry || !waitsForNext(taker.traits?.wait)) return job;
+    if (entry === undefined || taker === undefined || taker === entry || !waitsForNext(taker.traits?.wait)) return job;
 
     await this.#examine(taker);
     const blockedBy = originOfEntry(state, taker);
-    const obstacle = taker.next === null ? null : this.#describeObstacle(taker, taker.next);
-    const first = taker.next === null ? null : originOfEntry(state, taker.next);
+    const { takers } = state.entries;
+    const message = takers.hasDied(entry) && !takers.hasDied(taker) ? entry : takers.messageOf(taker);
+    const obstacle = message === null ? null : this.#describeObstacle(taker, message);
+    const first = message === null ? null : originOfEntry(state, message);
     if (blockedBy === null || obstacle === null || first === null) return job;
     const subject = isSameOrigin(first, originOf(job)) ? "this job" : `the job ${this.#refOf(first)}, which comes before this one,`;
     const notTaken = `the job ${this.#refOf(blockedBy)} waits for a message, but ${subject} ${obstacle}`;
@@ -254,7 +257,7 @@ export class Offers implements Messages {
 
   /** Whether the job behind the taker is due, and nothing is known that speaks against taking it. */
   #hasDueMessage(taker: Entry): boolean {
-    const { next } = taker;
+    const next = this.#messageOf(taker);
     return next?.state === "blocked" && waitsForNext(taker.traits?.wait) && this.#reasonAgainst(taker, next) === null;
   }
 
@@ -265,7 +268,7 @@ export class Offers implements Messages {
     const refusal = this.#refusals.get(message);
     if (refusal?.taker === taker && (refusal.leaseId ?? taker.leaseId) === taker.leaseId) return refusal.reason;
     const origin = originOfEntry(state, message);
-    if (origin === null || message.leaseId !== 0 || !state.isSource(message.streamId)) return HAS_RUN;
+    if (origin === null || message.leaseId !== 0 || state.entries.takers.hasDied(message)) return HAS_RUN;
     if (streams.exists(streams.nameOf(origin))) return "it has been sent a signal, which only its own handler can get";
     if (this.#withKeptMessages.has(taker)) return "the waiting job has yet to reach earlier messages, which a rerun or a restore has kept";
     // In these cases the taker is about to be cancelled or lost, and its messages with it.
@@ -277,14 +280,14 @@ export class Offers implements Messages {
   /** Reads the job behind the taker. Returns null if there is none or it cannot be taken, and then remembers any reason in its record. */
   async #examine(taker: Entry): Promise<Candidate | null> {
     const { state, records } = this.context;
-    const entry = taker.next;
+    const entry = this.#messageOf(taker);
     const origin = entry === null ? null : originOfEntry(state, entry);
     if (entry === null || origin === null || this.#reasonAgainst(taker, entry) !== null) return null;
     const [key, record] = await Promise.all([this.#keys.keyOf(taker), records.loadOne(entry)]);
     if (key === null || record === null) return this.#refuse(taker, entry, "its record, or that of the waiting job, has been removed");
     const body = readMessage(record, key);
     if ("reason" in body) return this.#refuse(taker, entry, body.reason);
-    if (taker.next !== entry || this.#reasonAgainst(taker, entry) !== null) return null;
+    if (this.#messageOf(taker) !== entry || this.#reasonAgainst(taker, entry) !== null) return null;
     // A read takes a record out of the cache, and the take that follows an offer needs it again.
     records.remember(entry, record);
     return { entry, origin, record, value: body.value };
@@ -293,6 +296,10 @@ export class Offers implements Messages {
   #refuse(taker: Entry, message: Entry, reason: string): null {
     this.#refusals.set(message, { taker, reason });
     return null;
+  }
+
+  #messageOf(taker: Entry): Entry | null {
+    return this.context.state.entries.takers.messageOf(taker);
   }
 
   #isPaused({ keyHash }: Entry): boolean {

@@ -1,9 +1,9 @@
 /** Caches the keys of takers. A taker's record may be days old, and would otherwise be fetched from the object store for each message. */
 import { copyRecord, type StoredRecord } from "../../../../engine/records/record.ts";
 import { EMPTY_BYTES } from "../../../../lib/bytes.ts";
+import { DEAD_LETTER_HEADERS } from "../../../../wire/queue-settings.ts";
 import { type QueueContext, sentJobOfEntry } from "../../core/context.ts";
 import { isErasedLetter, isErasedRecord } from "../../definitions/erased-letters.ts";
-import { DEAD_LETTER_HEADERS } from "../../../../wire/queue-settings.ts";
 import { headerText } from "../../definitions/record-headers.ts";
 import type { Entry } from "../../state/entries/entry.ts";
 

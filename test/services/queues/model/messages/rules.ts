@@ -1,6 +1,6 @@
 /**
  * The laws of `job.next`, which use no code of the server. The jobs of a key form a line. The first may run, and while it waits for the next
- * job, it may take the second.
+ * job, it may take the second. If it has never died, the jobs that have do not count, because they are older.
  *
  * After a take that got no response, a message may or may not have been taken. The model does not ask, because a request about the steps
  * would repair what a crash has left. It notes `mayBeTakenBy`, and whatever it sees first then decides: a record with the message, or the
@@ -120,6 +120,11 @@ export class MessageModel {
       .sort((left, right) => left.position - right.position);
   }
 
+  /** Returns the taker's line, without the jobs that it passes over. */
+  #lineFor(taker) {
+    return this.line(taker.key).filter((job, index) => index === 0 || taker.hasDied || !job.hasDied);
+  }
+
   messagesOf(taker) {
     return this.jobs.filter(({ takenBy }) => takenBy === taker);
   }
@@ -130,7 +135,7 @@ export class MessageModel {
 
   /** Returns the message that the taker's worker would take, if it has certainly come by then. */
   messageFor(taker, byMs = this.nowMs()) {
-    const [first, next] = this.line(taker.key);
+    const [first, next] = this.#lineFor(taker);
     if (first !== taker || next === undefined || next.key !== taker.key) return undefined;
     return next.kind === "json" && !next.hasDied && next.due.toMs <= byMs ? next : undefined;
   }
@@ -139,7 +144,7 @@ export class MessageModel {
   allowTakesWithoutOffer() {
     if (!this.takesAny) return;
     for (const taker of this.jobs.filter((job) => isInLine(job) && openWaitOf(job) !== undefined)) {
-      const [first, next] = this.line(taker.key);
+      const [first, next] = this.#lineFor(taker);
       if (first === taker && next !== undefined) next.mayBeTakenBy = taker;
     }
   }
@@ -176,7 +181,7 @@ export class MessageModel {
   /** An earlier job that may have been taken is not in the way. */
   #checkCanBeTaken(taker, message, subject) {
     const isInTheWay = (job) => job !== taker && job.key === taker.key && job.position < message.position && job.mayBeTakenBy !== taker;
-    const earlier = this.line(taker.key).find(isInTheWay);
+    const earlier = this.#lineFor(taker).find(isInTheWay);
     if (earlier !== undefined) fail(LAWS.order, `${subject}, which comes after ${earlier.name}`);
     if (message.key !== taker.key) fail(LAWS.offer, `${subject}, which has another key`);
     if (KINDS_NEVER_TAKEN.includes(message.kind) || message.hasDied) fail(LAWS.offer, `${subject}, which must run by itself`);

@@ -73,13 +73,20 @@ describe("a job holds up later messages, and then runs by itself", () => {
     check(ONE_NODE, [...SLEEPS, send("m1", options), send("m2"), ...SLEEPS_ON, pass(WAIT_MS), RECEIVE, ...on("t", "timeOut")]),
   );
 
-  test("if it has been redriven", () => check(ONE_NODE, [send("d"), RECEIVE, ...on("d", "reject"), ...WAITS, ...on("d", "retry"), take()]));
+  test("if both it and the waiting job have been redriven", () => {
+    const dies = (name) => [send(name), RECEIVE, ...on(name, "reject")];
+    return check(ONE_NODE, [...dies("t"), ...dies("d"), ...on("t", "retry"), ...on("d", "retry"), RECEIVE, send("m1"), take()]);
+  });
 
   test("if its key only has the same hash", () => {
     const [key, otherKey] = KEYS_WITH_ONE_HASH;
     return check(ONE_NODE, [send("t", { key }), RECEIVE, send("o", { key: otherKey }), send("m1", { key }), take()]);
   });
 });
+
+test.each(["retry", "rerun"])("a taker passes over an older job after its %s", (action) =>
+  check(ONE_NODE, [send("d"), RECEIVE, ...on("d", "reject"), ...WAITS, ...on("d", action), send("m1"), take(), ...on("t", "converse")]),
+);
 
 describe("a message is taken once", () => {
   test.each([

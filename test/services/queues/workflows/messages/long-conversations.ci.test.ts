@@ -32,17 +32,13 @@ test.each([
   const { queue } = taker;
   await taker.send(2, members);
   await taker.next("2");
-  const held = holdRemoval();
-  let ref;
-  try {
-    await startErasure(queue);
-    ref = await taker.send(3, members);
-    expect((await taker.wait("3")).offer).toBeUndefined();
-    await followErasure(queue, () => held.mock.calls.length > 0);
-    expect((await taker.exchange()).offer).toBeUndefined();
-  } finally {
-    held.mockRestore();
-  }
+  using held = holdRemoval();
+  await startErasure(queue);
+  const ref = await taker.send(3, members);
+  expect((await taker.wait("3")).offer).toBeUndefined();
+  await followErasure(queue, () => held.mock.calls.length > 0);
+  expect((await taker.exchange()).offer).toBeUndefined();
+  held.mockRestore();
   await untilUnreadable(queue);
   await taker.ack();
   expect(await queue.refsReceived()).toEqual([ref]);
