@@ -4,6 +4,7 @@ import { checkboxRow, choiceRow, element, field, setText, textInput } from "../d
 import { queueHref } from "../routes.js";
 import { typedText } from "../typed-values.js";
 import { findJob, sendJob } from "./api.js";
+import { TAKEN_OVER_TEXT } from "./job/taken-over-id.js";
 
 const COPY_TEXT =
   "It gets the same key, priority and headers, except pico-* headers such as an id, subject, schedule or file name. " +
@@ -54,6 +55,7 @@ export function sendAgain(name, { body, body_b64, key, key_b64, headers, priorit
 export async function describeFateOfDead(name, ref) {
   const [{ value: job }] = await Promise.allSettled([findJob(name, ref)]);
   if (job === undefined) return "The job could not be looked up. It may have been redriven since it died.";
+  if (job.isIdTakenOver === true) return TAKEN_OVER_TEXT;
   if (job.state === "dead") return "Its dead letter is not affected. To go on from its last step, redrive that instead.";
   if (job.state !== "done") return `The job was redriven, and is now ${job.state}. Its work would be done twice.`;
   if (job.replacedBy !== undefined) return `A rerun has replaced this job with ${job.replacedBy}. Its work may be done twice.`;

@@ -454,6 +454,16 @@ test("job says that a job was lost, and keeps its columns", async () => {
   expect(JSON.parse((await start(`job trimmed-away ${ref} --json`)).output).lost).toBe(true);
 });
 
+test("job says that another job has taken a dead job's id", async () => {
+  await start("create paid-twice");
+  const queue = client.queue("paid-twice");
+  const ref = await queue.send("first card", { id: "order" });
+  await start("work paid-twice --until-empty", shell("exit 65"));
+  await queue.send("second card", { id: "order" });
+  expect((await start(`job paid-twice ${ref}`)).errors).toContain("another job has taken this job's id");
+  expect(JSON.parse((await start(`job paid-twice ${ref} --json`)).output).isIdTakenOver).toBe(true);
+});
+
 test("job and dead name the step that failed", async () => {
   const queue = client.queue("declined");
   await queue.create({ attemptsMax: 1 });

@@ -145,4 +145,28 @@ describeInBrowser("the ids of jobs", () => {
     },
     TEST_MS_MAX,
   );
+
+  test(
+    "a dead letter whose id a newer job has taken says so, and is redriven or rerun only after a warning",
+    async () => {
+      const queue = await createQueue("paid");
+      const ref = await queue.send("first card", { id: "order-9" });
+      await queue.work(reject, { untilEmpty: true, onError: () => {} });
+      await queue.send("second card", { id: "order-9" });
+      await queue.work(() => {}, { untilEmpty: true });
+      const page = await dashboard.open(`#/queues/paid?job=${ref}`);
+      const warning = "Another job has taken this job's id";
+      await page.getByText(warning).waitFor();
+      const dialog = page.locator("dialog[open]");
+      await button(page, "Edit").click();
+      await dialog.getByText(warning).waitFor();
+      await page.keyboard.press("Escape");
+      await button(page, "Redrive").click();
+      await dialog.getByText(warning).waitFor();
+      expect(await queue.job(ref).describe()).toMatchObject({ state: "dead", isIdTakenOver: true });
+      await button(page, "Redrive anyway").click();
+      await stateIs(page, "ready");
+    },
+    TEST_MS_MAX,
+  );
 });

@@ -1,4 +1,4 @@
-/** The warning before the redrive of a child whose parent may no longer take its result. */
+/** The question before a doubtful redrive, such as that of a child whose parent may no longer take its result. */
 import { openDialog } from "../../dialogs.js";
 import { element } from "../../dom.js";
 import { nameOf } from "../job/job-facts.js";
@@ -12,7 +12,7 @@ export function lateRedriveWarning(reason) {
   return reason === null ? [] : [element("p", { class: "warning" }, reason), element("p", {}, CONSEQUENCE)];
 }
 
-export function confirmLateRedrive(job, reason, submit) {
-  const title = `Redrive child job ${nameOf(job)}`;
-  openDialog({ title, content: lateRedriveWarning(reason), submitLabel: "Redrive anyway", isDanger: true, submit });
+export function confirmRedrive(job, warnings, submit) {
+  const title = `Redrive ${job.parent === undefined ? "job" : "child job"} ${nameOf(job)}`;
+  openDialog({ title, content: warnings, submitLabel: "Redrive anyway", isDanger: true, submit });
 }

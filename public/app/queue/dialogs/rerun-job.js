@@ -7,6 +7,7 @@ import { queueHref } from "../../routes.js";
 import { findJob, previewRerun, rerunJob } from "../api.js";
 import { errorLineOf, nameOf } from "../job/job-facts.js";
 import { findLateRedriveReason } from "../job/job-parent.js";
+import { takenOverWarning } from "../job/taken-over-id.js";
 import { makeBodyEditor } from "./body-editor.js";
 
 const PAYLOAD_TEXT = "The body is a payload, which cannot be edited here. Redrive the job, or send a corrected file from a client.";
@@ -26,7 +27,7 @@ export async function openRerunDialog(name, listed, { from, onReplaced, signal }
   const { letter, preview, parentNote } = await prepare(name, listed, from, signal);
   if (isUnwanted(signal)) return;
   const confirmation = makeConfirmation(preview);
-  const content = [element("p", {}, REPLACE_TEXT), finalFailureNote(preview), ...previewNodes(preview), ...confirmation.nodes, parentNote];
+  const content = [...takenOverWarning(letter), element("p", {}, REPLACE_TEXT), finalFailureNote(preview), ...previewNodes(preview), ...confirmation.nodes, parentNote];
   const submit = () => replace(name, letter, { from, ...confirmation.read() }, onReplaced);
   openDialog({ title: `Rerun job ${nameOf(letter)}`, content, submitLabel: "Rerun", isDanger: true, submit });
 }
@@ -39,6 +40,7 @@ export async function openEditDialog(name, listed, onReplaced, signal) {
   const start = await makeStartChoice(name, letter, preview);
   if (isUnwanted(signal)) return;
   const content = [
+    ...takenOverWarning(letter),
     element("p", { class: "job-error" }, errorLineOf(letter)),
     element("fieldset", { class: "body-editor" }, editor.nodes),
     ...start.nodes,

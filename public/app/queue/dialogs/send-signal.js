@@ -10,7 +10,6 @@ import { changeJob, findJob, signalJob } from "../api.js";
 import { summarizeError } from "../errors/summary.js";
 import { findInvalidSignal, hasFailedOnSignal } from "../invalid-signal.js";
 import { readOpenWaits, waitsForSignal } from "../job/job-wait.js";
-import { lateRedriveWarning } from "./redrive-child.js";
 
 const WATCH_LOOKUPS_MAX = 10;
 const WATCH_INTERVAL_MS = 100;
@@ -60,13 +59,13 @@ export async function openReplaceSignalDialog(queue, job, refresh, signal) {
 }
 
 /** A job that runs again with its invalid signal fails again, unless its handler has changed. */
-export function confirmRunWithInvalidSignal(signalName, submitLabel, submit, lateReason) {
+export function confirmRunWithInvalidSignal(signalName, submitLabel, submit, warnings) {
   const text = [
     "The job still has the invalid signal ",
     element("code", {}, signalName),
     ". It fails again, unless its handler now accepts that value. To give it another value, use Replace signal.",
   ];
-  const content = [element("p", { class: "signal-name" }, text), ...lateRedriveWarning(lateReason)];
+  const content = [element("p", { class: "signal-name" }, text), ...warnings];
   openDialog({ title: "Run with the invalid signal", content, submitLabel, submit });
 }
 

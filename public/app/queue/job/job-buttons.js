@@ -4,9 +4,9 @@ import { showToast } from "../../dialogs.js";
 import { element, renderWhenChanged } from "../../dom.js";
 import { errorMessage } from "../../requests.js";
 import { actionButton } from "../action-button.js";
-import { changeJob, redriveJob, timeOutWait } from "../api.js";
+import { changeJob, findJob, redriveJob, timeOutWait } from "../api.js";
 import { openCancelDialog, showChange } from "../dialogs/cancel-job.js";
-import { confirmLateRedrive } from "../dialogs/redrive-child.js";
+import { confirmRedrive, lateRedriveWarning } from "../dialogs/redrive-child.js";
 import { showRedriveReport } from "../dialogs/redrive-report.js";
 import { openEditDialog } from "../dialogs/rerun-job.js";
 import { confirmRunWithInvalidSignal, openReplaceSignalDialog, openSignalDialog } from "../dialogs/send-signal.js";
@@ -15,6 +15,7 @@ import { canSendAgain, openSendAgainDialog } from "../sending.js";
 import { nameOf } from "./job-facts.js";
 import { findLateRedriveReason } from "./job-parent.js";
 import { confirmTimeout, waitsForMessage, waitsForSignal } from "./job-wait.js";
+import { TAKEN_OVER_TEXT, takenOverWarning } from "./taken-over-id.js";
 
 const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
 
@@ -40,13 +41,19 @@ export function makeJobButtons(name, onChanged, currentSignal) {
   const retryOrAsk = async (listed) => {
     const signal = currentSignal();
     const invalid = await findInvalidSignal(name, listed);
-    const lateReason = listed.state === "dead" ? await findLateRedriveReason(name, listed) : null;
-    if (invalid === null && lateReason === null) return retryListed(listed);
-    if (signal.aborted) throw new Error(`Job ${nameOf(listed)} was left as it is. ${lateReason ?? "It still has an invalid signal."}`);
+    // The id may have been taken over since the job was shown.
+    const current = listed.state === "dead" ? await findJob(name, listed.ref) : listed;
+    const lateReason = current.state === "dead" ? await findLateRedriveReason(name, current) : null;
+    const warnings = [...takenOverWarning(current), ...lateRedriveWarning(lateReason)];
+    if (invalid === null && warnings.length === 0) return retryListed(listed);
+    if (signal.aborted) {
+      const reason = lateReason ?? (current.isIdTakenOver === true ? TAKEN_OVER_TEXT : "It still has an invalid signal.");
+      throw new Error(`Job ${nameOf(listed)} was left as it is. ${reason}`);
+    }
     // The user may have clicked again during those lookups.
     if (document.querySelector("dialog[open]") !== null) return;
-    if (invalid === null) confirmLateRedrive(listed, lateReason, () => retryListed(listed));
-    else confirmRunWithInvalidSignal(invalid.name, RETRY_LABELS[listed.state], () => retryListed(listed), lateReason);
+    if (invalid === null) confirmRedrive(current, warnings, () => retryListed(listed));
+    else confirmRunWithInvalidSignal(invalid.name, RETRY_LABELS[listed.state], () => retryListed(listed), warnings);
   };
   const retry = () => retryOrAsk(job).catch(showFailure);
   const timeOut = () => {

@@ -1,6 +1,7 @@
 /** Explains a job whose state alone would mislead. Pure. */
 
 import { explainKeyWait } from "../key-limits.js";
+import { TAKEN_OVER_TEXT } from "./taken-over-id.js";
 
 const IN_DOUBT =
   "The queue cannot tell whether this job has ended, or was lost in a restore or an accepted loss. " +
@@ -37,6 +38,7 @@ function explainState(job, queue, nowMs) {
   const { state, outcome, absence, lost, movedTo, replacedBy, duplicateOf, isPastDeath, deadAt } = job;
   if (isPastDeath) return `${PAST_DEATH} ${describeSinceDeath(job)}`;
   if (job.notTaken !== undefined) return `This job is blocked: ${job.notTaken}.`;
+  if (job.isIdTakenOver === true) return TAKEN_OVER_TEXT;
   if (state !== "done") return state === "ready" ? explainReady(job, queue, nowMs) : "";
   if (replacedBy !== undefined) return REPLACED;
   if (outcome === "taken") return TAKEN;

@@ -1,6 +1,6 @@
 /** Looks up the parent of a child job, for the child's page and before its redrive. */
 import { errorMessage, RequestError, UnreachableError } from "../../requests.js";
-import { findJob, findJobOrAbsence, listCallsOfChild } from "../api.js";
+import { findJobOrAbsence, listCallsOfChild } from "../api.js";
 import { parseRef } from "../refs.js";
 import { findQueueOf } from "./job-location.js";
 import { describeLateRedrive } from "./late-redrive.js";
@@ -29,8 +29,7 @@ export function makeParentLookup(childQueue, render, signal) {
 }
 
 /** Returns why a redrive of this dead letter may come too late for its parent, or null if nothing suggests that. */
-export async function findLateRedriveReason(name, listed) {
-  const child = listed.isBrief ? await findJob(name, listed.ref) : listed;
+export async function findLateRedriveReason(name, child) {
   if (parseRef(child.parent ?? "") === null) return null;
   try {
     const { queue, parent } = await findParent(child.parent, name);

@@ -5,10 +5,11 @@
  * The state knows of the newer jobs that the queue has ingested (`state/deduplication/dead-ids.ts`). The others are found in the backlog.
  * An older job takes the id over too, when it runs again after a retry.
  */
+import { isPicoError } from "../../../lib/errors.ts";
 import type { QueueContext } from "../core/context.ts";
 import type { IdConflicts } from "../dead-letters/id-conflicts.ts";
 import type { DeadLetterReader } from "../dead-letters/reader.ts";
-import type { DeadJobId } from "../definitions/queue-service.ts";
+import type { DeadJobId, Job } from "../definitions/queue-service.ts";
 import { DeadIdBackfill } from "./dead-id-backfill.ts";
 
 export class IdTakeovers {
@@ -45,6 +46,17 @@ export class IdTakeovers {
       const unfinished = holder === undefined ? pending : [holder, ...pending];
       return deadIds.isTakenOver(digest, sentAtMs) || unfinished.some(({ timestampMs }) => timestampMs !== sentAtMs);
     });
+  }
+
+  /** Marks a dead job whose id has been taken over, for a lookup. If the backlog is too long to search, only the ingested jobs count. */
+  async withTakeover(job: Job): Promise<Job> {
+    const id = job.state === "dead" ? this.conflicts.idOf(job) : null;
+    if (id === null) return job;
+    const [isTakenOver] = await this.check([id]).catch((error: unknown) => {
+      if (!isPicoError(error, "unavailable")) throw error;
+      return [this.context.state.deadIds.isTakenOver(id.digest, id.sentAtMs)];
+    });
+    return isTakenOver === true ? { ...job, isIdTakenOver: true } : job;
   }
 
   /** Forgets the ids whose dead letters are gone. That takes a read of all the others, so it waits until at least half are gone. */

@@ -74,3 +74,15 @@ test("a job that SQS's move task has copied keeps the protection of its id", asy
   await queue.ackAll();
   expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 0, skipped: 1 });
 });
+
+test("the lookup of a dead letter says that another job has taken its id", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const lookUp = (ref) => queue.call("GET", `/messages/${ref}`);
+  const older = await deadJob(queue, [], { id: "a" });
+  expect(await lookUp(older.ref)).not.toHaveProperty("isIdTakenOver");
+  await cluster.clock.advance(10);
+  const newer = await deadJob(queue, [], { id: "a" });
+  expect(await lookUp(older.ref)).toMatchObject({ state: "dead", isIdTakenOver: true });
+  expect(await lookUp(newer.ref)).not.toHaveProperty("isIdTakenOver");
+});
