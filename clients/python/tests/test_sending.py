@@ -154,6 +154,7 @@ def test_a_death_frees_the_id_and_the_dead_job_cannot_run_beside_the_new_one(que
     with pytest.raises(JobError, match="declined"):
         dead.result()
     newer = queue.send("second card", id="order")
+    assert dead.describe().is_id_taken_over
     with pytest.raises(PicoError, match=f"unfinished job {newer} has its id") as raised:
         dead.retry()
     assert raised.value.code == "conflict"
