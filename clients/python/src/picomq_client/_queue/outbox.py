@@ -38,6 +38,7 @@ class OutboxMethods(QueueBase, Generic[Body]):
             value: It is sent as JSON.
             key: In an ordered queue, the jobs of one key run in order.
             id: Drops the job if one with this id is unfinished, or has succeeded and was sent within the queue's `deduplication`.
+                For a job of the outbox, that time counts from this call.
             unique: Drops the job if an earlier one with this name still waits for its first delivery.
             delay: Holds the job back for up to 30 days. It counts from this call, and not from the commit.
             deliver_at: Holds the job back until this time, as in `send`.
