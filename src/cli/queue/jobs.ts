@@ -201,7 +201,8 @@ async function describeJob(job: PicoJob, call: CommandCall, open: OpenQueue): Pr
   const { takenBy } = finished ?? status;
   if (takenBy !== undefined) printNote(call.self, `the job was taken as a message by ${takenBy}`);
   if (status.notTaken !== undefined) printNote(call.self, status.notTaken);
-  if (status.isIdTakenOver === true) printNote(call.self, "another job has taken this job's id, so a redrive or a rerun may repeat its work");
+  if (status.isIdTakenOver === true)
+    printNote(call.self, "another job has taken this job's id, so a redrive or a rerun may repeat its work");
   if (failedStep !== undefined && !call.values.isOn("--json")) {
     printNote(call.self, `the last error came from the step ${JSON.stringify(failedStep)}`);
   }

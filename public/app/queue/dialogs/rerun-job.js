@@ -27,7 +27,14 @@ export async function openRerunDialog(name, listed, { from, onReplaced, signal }
   const { letter, preview, parentNote } = await prepare(name, listed, from, signal);
   if (isUnwanted(signal)) return;
   const confirmation = makeConfirmation(preview);
-  const content = [...takenOverWarning(letter), element("p", {}, REPLACE_TEXT), finalFailureNote(preview), ...previewNodes(preview), ...confirmation.nodes, parentNote];
+  const content = [
+    ...takenOverWarning(letter),
+    element("p", {}, REPLACE_TEXT),
+    finalFailureNote(preview),
+    ...previewNodes(preview),
+    ...confirmation.nodes,
+    parentNote,
+  ];
   const submit = () => replace(name, letter, { from, ...confirmation.read() }, onReplaced);
   openDialog({ title: `Rerun job ${nameOf(letter)}`, content, submitLabel: "Rerun", isDanger: true, submit });
 }
