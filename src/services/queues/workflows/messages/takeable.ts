@@ -20,6 +20,10 @@ export function readMessage(record: StoredRecord, takerKey: Uint8Array): Message
   if (parentOf(record) !== null) return { reason: "it is a child job, whose parent waits for its own result" };
   if (hasCopyId(record)) return { reason: HAS_RUN };
   if (isReference === true) return { reason: "its body is a payload" };
+  return readMessageBody(body);
+}
+
+export function readMessageBody(body: Uint8Array | null): MessageBody {
   if (body === null) return { reason: "it has no body" };
   if (body.length > STEP_VALUE_BYTES_MAX) return { reason: `its body has ${body.length} bytes, and the limit is ${STEP_VALUE_BYTES_MAX}` };
   const text = decodeUtf8(body);

@@ -1,0 +1,139 @@
+/** What can be seen of the messages that a dead job has taken, and how one is corrected. */
+import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { runProgram } from "../../../../src/cli/program.ts";
+import { unchecked } from "../../../../src/client/index.ts";
+import { FakeProcess } from "../../../cli/fake-process.ts";
+import { QUIETLY, useSharedNode } from "../typed/shared-node.ts";
+
+setDefaultTimeout(60_000);
+
+const { client, url, newQueue } = useSharedNode();
+
+/** Answers each body in a step, and dies of those that begin with "bad". */
+function chatWith(answered) {
+  return async (job) => {
+    const answers = [];
+    for (let text = job.data; text !== undefined; text = await job.next(`message ${answers.length}`, 0)) {
+      const answer = () => {
+        if (text.startsWith("bad")) throw new Error("refused");
+        answered.push(text);
+        return text;
+      };
+      answers.push(await job.step(`answer ${answers.length}`, answer));
+    }
+    return answers;
+  };
+}
+
+/** Takes all messages before it answers any. */
+async function debounce(job) {
+  const texts = [];
+  for (let text = job.data; text !== undefined; text = await job.next(`message ${texts.length}`, 0)) texts.push(text);
+  return job.step("index", () => (texts.some((text) => text.startsWith("bad")) ? Promise.reject(new Error("refused")) : texts));
+}
+
+/** Sends the bodies with one key, and runs the handler until its job has died. */
+async function afterDeath(bodies, handler = null, settings = {}) {
+  const queue = await newQueue({ body: unchecked(), result: unchecked() }, { ordered: true, ...settings });
+  const refs = [];
+  for (const body of bodies) refs.push(await queue.send(body, { key: "customer" }));
+  const answered = [];
+  const work = (chosen = handler ?? chatWith(answered)) => queue.work(chosen, QUIETLY);
+  await work();
+  const run = async (command, ...words) => {
+    const self = new FakeProcess({ environment: { PICO_ENDPOINT: url() } });
+    const exitCode = await runProgram(["queue", command, queue.name, ...words], self);
+    return { exitCode, stdout: self.outputText, stderr: self.errorText };
+  };
+  return { queue, refs, jobs: refs.map((ref) => queue.job(ref)), answered, work, run };
+}
+
+const refusal = (code, text) => ({ code, message: expect.stringContaining(text) });
+
+describe("a rerun of a message with a new value", () => {
+  test("goes on from that message, and repeats no earlier step", async () => {
+    const { queue, jobs, answered, work } = await afterDeath(["a", "b", "bad"]);
+    const ref = await jobs[2].rerun({ value: "c" });
+    expect(await jobs[2].describe()).toMatchObject({ outcome: "taken", takenBy: ref });
+    await queue.send("d", { key: "customer" });
+    await work();
+    expect(answered).toEqual(["a", "b", "c", "d"]);
+    for (const job of jobs) expect(await job.result()).toEqual(answered);
+  });
+
+  test("repeats the steps after that message, with the later messages", async () => {
+    const { jobs, answered, work } = await afterDeath(["a", "b", "c", "bad"]);
+    await jobs[1].rerun({ value: "B" });
+    await work();
+    await jobs[3].rerun({ value: "d" });
+    await work();
+    expect(answered).toEqual(["a", "b", "c", "B", "c", "d"]);
+    expect(await jobs[0].result()).toEqual(["a", "B", "c", "d"]);
+  });
+
+  test("keeps all steps if the job has not reached the message again", async () => {
+    const { jobs, answered, work } = await afterDeath(["a", "b", "bad"]);
+    await jobs[0].rerun({ from: "answer 0" });
+    await work((job) => job.step("answer 0", () => "A").then(() => Promise.reject(new Error("crash"))));
+    await jobs[2].rerun({ value: "c" });
+    await work();
+    expect(await jobs[0].result()).toEqual(["A", "b", "c"]);
+    expect(answered).toEqual(["a", "b", "b", "c"]);
+  });
+
+  test("can start at an earlier step", async () => {
+    const { jobs, answered, work } = await afterDeath(["a", "b", "bad"]);
+    await jobs[2].rerun({ value: "c", from: "answer 1" });
+    await work();
+    expect(answered).toEqual(["a", "b", "b", "c"]);
+  });
+
+  test("tells two messages with the same new value apart", async () => {
+    const { jobs, work } = await afterDeath(["a", "bad 1", "bad 2"], debounce);
+    await jobs[1].rerun({ value: "" });
+    await work();
+    await jobs[2].rerun({ value: "" });
+    await work();
+    expect(await jobs[0].result()).toEqual(["a", "", ""]);
+  });
+
+  test("returns the same job when it is repeated, until that has died", async () => {
+    const { jobs, work } = await afterDeath(["a", "bad"]);
+    const ref = await jobs[1].rerun({ value: "bad too" });
+    expect(await jobs[1].rerun({ value: "bad too" })).toBe(ref);
+    await expect(jobs[1].rerun({ value: "b" })).rejects.toMatchObject(refusal("conflict", `by ${ref}, which is not dead`));
+    await work();
+    await expect(jobs[1].rerun({ value: "bad too" })).rejects.toMatchObject(refusal("conflict", `the job ${ref} has died with it`));
+  });
+
+  test("needs a value that a message can have", async () => {
+    const { queue, refs, jobs } = await afterDeath(["a", "bad"]);
+    const untyped = client().queue(queue.name).job(refs[1]);
+    await expect(untyped.rerun()).rejects.toMatchObject(refusal("conflict", `by ${refs[0]}, so it cannot run by itself`));
+    await expect(untyped.rerun({ value: null })).rejects.toMatchObject(refusal("bad_request", "its body is null"));
+    await expect(untyped.rerun({ value: new Uint8Array([1]) })).rejects.toMatchObject(refusal("bad_request", "not JSON"));
+    expect(await jobs[0].describe()).toMatchObject({ state: "dead" });
+  });
+
+  test("needs force if it would forget a compensation", async () => {
+    const saga = async (job) => {
+      await job.step("charge", () => 1);
+      await job.next("address", 0);
+      await job.next("confirmation", 0);
+      await job.step("refund", () => 1);
+      throw new Error("not confirmed");
+    };
+    const { jobs } = await afterDeath(["order", "address"], saga);
+    await expect(jobs[1].rerun({ value: "other" })).rejects.toMatchObject(refusal("bad_request", 'forget "refund"'));
+    expect(await jobs[1].rerun({ value: "other", force: true })).toBeString();
+  });
+
+  test("works from the command line", async () => {
+    const { refs, jobs, work, run } = await afterDeath(["a", "bad"]);
+    const { exitCode, stdout, stderr } = await run("rerun", refs[1], "--body", '"b"');
+    expect(stderr).toContain(`taken as a message by ${refs[0]}, so this corrects the message`);
+    expect([exitCode, stdout]).toEqual([0, `${(await jobs[1].describe()).takenBy}\n`]);
+    await work();
+    expect(await jobs[0].result()).toEqual(["a", "b"]);
+  });
+});
