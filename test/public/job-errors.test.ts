@@ -1,5 +1,6 @@
 /** How the dashboard shortens, groups and splits the errors of jobs. */
 import { expect, test } from "bun:test";
+import { takenMessagesNote } from "../../src/wire/taken-messages.ts";
 import { join } from "node:path";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
@@ -7,7 +8,7 @@ import { errorReport } from "../../src/client/queue/core/error-text.ts";
 import { describeFinalFailure } from "../../src/client/queue/core/step-error.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue/errors", path));
-const { summarizeError } = await load("summary.js");
+const { summarizeError, takenMessagesNoteOf } = await load("summary.js");
 const { splitStack } = await load("stack.js");
 const { countLines, groupByError, patternOf } = await load("groups.js");
 
@@ -156,6 +157,12 @@ test.each([
 ])("sets aside the frame %j", (frame) => {
   const own = `  at handle (/app/src/client/mail.ts:9:3)\n${USER_FRAME}`;
   expect(splitStack(`boom\n\n${frame}\n${own}`)).toEqual({ text: `boom\n\n${own}`, libraryFrames: [frame] });
+});
+
+test.each([1, 2])("the note on %d taken messages is shown apart from the error's cause", (count) => {
+  const note = takenMessagesNote(count);
+  const error = `refused\n${note}`;
+  expect([summarizeError(error), takenMessagesNoteOf({ error })]).toEqual(["refused", note]);
 });
 
 test("the note on a final failure is not taken for the error's cause", () => {

@@ -2,6 +2,7 @@
 import { openDialog, showToast } from "../../dialogs.js";
 import { element } from "../../dom.js";
 import { cancelJob, changeJob } from "../api.js";
+import { takenMessagesNoteOf } from "../errors/summary.js";
 import { nameOf } from "../job/job-facts.js";
 import { keptCopiesNote, WORKFLOW_TEXT } from "./what-stays.js";
 
@@ -27,7 +28,9 @@ export function openCancelDialog(name, job, queue, onDone) {
     showChange(job, await apply(name, job), done);
     await onDone();
   };
-  const content = [element("p", {}, text), element("p", {}, WORKFLOW_TEXT), keptCopiesNote(queue)];
+  const note = takenMessagesNoteOf(job);
+  const warning = note !== "" && element("p", { class: "warning" }, note);
+  const content = [element("p", {}, text), warning, element("p", {}, WORKFLOW_TEXT), keptCopiesNote(queue)];
   openDialog({ title: `${title} ${nameOf(job)}`, content, submitLabel, isDanger: true, submit });
 }
 

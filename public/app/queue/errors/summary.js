@@ -12,6 +12,8 @@ const COMMAND_PREFIX = /^(?:exit code \d+|ended by \w+): /;
 const EXCEPTION_LINE = /^(?:(?:Uncaught |Exception in thread ".*" )?[\w.$]*(?:Error|Exception)\b|(?:error|panic|fatal):)/;
 /** The line that a worker adds below the error. It is advice, and no cause. */
 const FINAL_FAILURE_NOTE = /^The failure of the step ".*" is final,/;
+/** The last line of the error of a dead letter whose job has taken messages. The server adds it. */
+const TAKEN_MESSAGES_NOTE = /\n(This dead letter also holds \d+ later messages? .*)$/;
 const PYTHON_FRAME = /^\s*File ".*", line \d+/;
 const PYDANTIC_HEADING = /\d+ validation errors? for \S.*$/;
 const JSON_START = /\s*[[{]+$/;
@@ -26,6 +28,7 @@ const QUERY_VALUES = /^params:.*?(?:: |$)|^DETAIL: .*/;
 export function summarizeError(error) {
   const [prefix = ""] = COMMAND_PREFIX.exec(error) ?? [];
   const lines = error
+    .replace(TAKEN_MESSAGES_NOTE, "")
     .slice(prefix.length, CHARACTERS_MAX)
     .split(/[\r\n]/)
     .map((line) => line.trimEnd())
@@ -33,6 +36,11 @@ export function summarizeError(error) {
   const start = startOfPythonException(lines) ?? (prefix === "" ? 0 : startOfCommandError(lines));
   const [first = "", ...later] = lines.slice(start);
   return (prefix + summarizeMessage(first, later)).replace(/\s+/g, " ").trim();
+}
+
+/** Returns the sentence that a summary leaves out, or an empty text if the job has taken no messages. */
+export function takenMessagesNoteOf({ error = "" }) {
+  return TAKEN_MESSAGES_NOTE.exec(error)?.[1] ?? "";
 }
 
 /** Python prints the exception after its frames. If that end is cut off, the innermost frame says most. Returns null for other errors. */

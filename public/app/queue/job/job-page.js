@@ -5,6 +5,7 @@ import { nodeNowMs } from "../../node-clock.js";
 import { errorMessage } from "../../requests.js";
 import { queueHref, queuesHref } from "../../routes.js";
 import { openRerunDialog } from "../dialogs/rerun-job.js";
+import { takenMessagesNoteOf } from "../errors/summary.js";
 import { offerNodes } from "../panel/finished-offer.js";
 import { makeFocusKeeper } from "../panel/list-focus.js";
 import { makeSearchBar } from "../panel/search-view.js";
@@ -65,7 +66,7 @@ export function makeJobPage({ name, job: ref, died }, { listHref, onChanged, ref
     tag.hidden = false;
     showState(tag, job);
     setText(status, describeStatus(job, nodeNowMs()));
-    setText(noticeText, noticeOf(job, queue, nodeNowMs()));
+    setText(noticeText, `${noticeOf(job, queue, nodeNowMs())} ${takenMessagesNoteOf(job)}`.trim());
     const replacement = job.replacedBy;
     renderWhenChanged(replacementLink, [replacement], () =>
       replacement === undefined ? [] : [" ", element("a", { href: queueHref(name, { job: replacement }) }, "Show the new job")],

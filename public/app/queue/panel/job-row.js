@@ -5,6 +5,7 @@ import { nodeNowMs } from "../../node-clock.js";
 import { queueHref } from "../../routes.js";
 import { readJobOutput } from "../api.js";
 import { makeJobButtons } from "../job/job-buttons.js";
+import { takenMessagesNoteOf } from "../errors/summary.js";
 import { ageOf, describeStatus, errorLineOf, headerOf, namesOf, previewOf, showState } from "../job/job-facts.js";
 import { percentOf } from "../job/job-sections.js";
 import { parseRef } from "../refs.js";
@@ -49,7 +50,7 @@ export function makeJobRow(name, onChanged, visibility) {
     renderWhenChanged(heading, [job.ref, names], () => [jobLink(name, job, names)]);
     setText(preview, previewOf(job));
     setText(error, errorLineOf(job));
-    setText(status, describeStatus(job, nowMs));
+    setText(status, [describeStatus(job, nowMs), takenMessagesNoteOf(job)].filter(Boolean).join(" · "));
     setText(age, ageOf(job, nowMs));
     setText(attempts, job.attempts === undefined ? NO_VALUE : formatCount(job.attempts));
     void progress.show(job);

@@ -45,6 +45,8 @@ interface LetterBatch extends BatchStamp {
   /** The setting `deadLetters` at the start of this attempt. It may change during the append. */
   readonly target: string;
   readonly records: ReadonlyMap<Entry, StoredRecord>;
+  /** For the entries that may have taken messages, the number of those. */
+  readonly takenCounts: ReadonlyMap<Entry, number>;
 }
 
 export class DeadLetterAppender extends BatchAppender<LetterBatch> {
@@ -54,6 +56,7 @@ export class DeadLetterAppender extends BatchAppender<LetterBatch> {
    */
   #batch: readonly Entry[] | null = null;
   #hasLoggedDroppedHeaders = false;
+  #countMessages: (entry: Entry) => Promise<number> = async () => 0;
 
   constructor(
     context: QueueContext,
@@ -61,6 +64,11 @@ export class DeadLetterAppender extends BatchAppender<LetterBatch> {
     private readonly log: Logger,
   ) {
     super(context, deadLetterProducerId(context.queueId));
+  }
+
+  /** Sets what counts the messages that a dead job has taken. */
+  countMessagesWith(count: (entry: Entry) => Promise<number>): void {
+    this.#countMessages = count;
   }
 
   /**
@@ -99,12 +107,16 @@ export class DeadLetterAppender extends BatchAppender<LetterBatch> {
     const unfinished = (this.#batch ?? [...state.entries.dead]).filter((entry) => entry.state === "dead" && entry.batchNumber !== 0);
     const records = await (unfinished.length > 0 ? this.#resumeBatch(unfinished, reservation) : this.#beginBatch(reservation));
     if (records.size === 0) return null;
-    return { epoch: state.totals.lastBatch, partitionCount: state.totals.batchPartitionCount, target: ledger.streamName, records };
+    const { lastBatch: epoch, batchPartitionCount: partitionCount } = state.totals;
+    const target = ledger.streamName;
+    const takenCounts = new Map<Entry, number>();
+    for (const entry of records.keys()) if (entry.keyHash !== 0) takenCounts.set(entry, await this.#countMessages(entry));
+    return { epoch, partitionCount, target, records, takenCounts };
   }
 
-  protected async append({ target, records }: LetterBatch, producer: Producer): Promise<void> {
+  protected async append({ target, records, takenCounts }: LetterBatch, producer: Producer): Promise<void> {
     const { state, cluster } = this.context;
-    const letters = Array.from(records, ([entry, record]) => this.#letterOf(entry, record));
+    const letters = Array.from(records, ([entry, record]) => this.#letterOf(entry, record, takenCounts.get(entry) ?? 0));
     // The dead-letter queue may have been deleted while the batch was being stored.
     checkDeadLetterQueue(this.context);
     try {
@@ -137,11 +149,11 @@ export class DeadLetterAppender extends BatchAppender<LetterBatch> {
     return `dead letters cannot be appended to ${this.context.ledger.streamName}${warning}: ${toRejection(error).message}`;
   }
 
-  #letterOf(entry: Entry, record: StoredRecord): NewRecord {
+  #letterOf(entry: Entry, record: StoredRecord, takenCount: number): NewRecord {
     const { state, queue, queueId } = this.context;
     const origin = { queue, queueId, source: state.config.settings.source };
-    const failure = { error: entry.error ?? "", failedStep: state.details.of(entry)?.failedStep };
-    const letter = toDeadLetter(origin, sentJobOfEntry(this.context, entry, record), entry.attempts, failure);
+    const death = { error: entry.error ?? "", failedStep: state.details.of(entry)?.failedStep, takenCount };
+    const letter = toDeadLetter(origin, sentJobOfEntry(this.context, entry, record), entry.attempts, death);
     if (letter.headers.length === RECORD_HEADERS_MAX) this.#logDroppedHeaders(record, letter);
     return record.isReference === true ? { ...letter, isReference: record.isReference } : letter;
   }

@@ -3,7 +3,7 @@ import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import { runProgram } from "../../../../src/cli/program.ts";
 import { unchecked } from "../../../../src/client/index.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
-import { QUIETLY, useSharedNode } from "../typed/shared-node.ts";
+import { deadErrors, QUIETLY, useSharedNode } from "../typed/shared-node.ts";
 
 setDefaultTimeout(60_000);
 
@@ -49,6 +49,53 @@ async function afterDeath(bodies, handler = null, settings = {}) {
 }
 
 const refusal = (code, text) => ({ code, message: expect.stringContaining(text) });
+
+describe("the dead letter of a job that has taken messages", () => {
+  const noteOn = (messages) => expect.stringContaining(`This dead letter also holds ${messages} among its steps`);
+
+  test("says how many in its lookup, in the list and on the command line", async () => {
+    const { queue, refs, jobs, run } = await afterDeath(["a", "b", "bad"]);
+    const note = noteOn("2 later messages");
+    expect(await jobs[0].describe()).toMatchObject({ state: "dead", error: note });
+    expect(await deadErrors(queue)).toEqual([note]);
+    expect((await run("dead")).stdout).toEqual(note);
+    expect((await run("job", refs[0])).stdout).toEqual(note);
+  });
+
+  test("has the current number, and only that, after a redrive or a rerun", async () => {
+    const { queue, jobs, work } = await afterDeath(["a", "bad"], debounce);
+    expect(await deadErrors(queue)).toEqual([noteOn("1 later message")]);
+    await queue.redrive();
+    await work();
+    expect((await deadErrors(queue))[0].match(/holds \d+/g)).toEqual(["holds 1"]);
+    await jobs[0].rerun();
+    await queue.describe();
+    await queue.send("c", { key: "customer" });
+    await work();
+    expect(await deadErrors(queue)).toEqual([noteOn("2 later messages")]);
+  });
+
+  test("differs from that of a job which has only waited for one", async () => {
+    const { queue, work } = await afterDeath(["a", "bad"], debounce);
+    await queue.send("bad", { key: "other" });
+    await work();
+    expect((await deadErrors(queue)).map((error) => error.includes("also holds"))).toEqual([true, false]);
+  });
+
+  test("lets the handler of a dead-letter queue read them", async () => {
+    const failed = await newQueue({ body: unchecked() });
+    await afterDeath(["a", "b", "bad"], debounce, { deadLetters: `/${failed.name}` });
+    const seen = [];
+    const readMessages = async (job) => {
+      const headers = Object.fromEntries(job.headers.map(({ name, value }) => [name, new TextDecoder().decode(value)]));
+      const taker = client().queue(headers["pico-dead-queue"]).job(headers["pico-dead-ref"]);
+      const messages = (await taker.steps()).filter(({ took }) => took !== undefined).map(({ value }) => value);
+      seen.push(headers["pico-dead-taken-messages"], [job.data, ...messages]);
+    };
+    await failed.work(readMessages, { untilEmpty: true });
+    expect(seen).toEqual(["2", ["a", "b", "bad"]]);
+  });
+});
 
 describe("a rerun of a message with a new value", () => {
   test("goes on from that message, and repeats no earlier step", async () => {

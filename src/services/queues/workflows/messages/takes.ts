@@ -83,6 +83,25 @@ export class Takes {
     if (traits?.take !== undefined) await streams.withLock(streams.nameOf(traits.take.takerFirst), async () => {});
   }
 
+  /**
+   * Counts the messages of a dead job, including those of undecided takes, which go to it too. It does not lock the job's steps, because
+   * the holder of that lock may be waiting for the dead letter.
+   */
+  async countOf(taker: Entry): Promise<number> {
+    const { state } = this.context;
+    const { streams } = this.deps;
+    const first = state.totals.taken !== undefined || this.hasPending ? firstOriginOfEntry(state, taker) : null;
+    if (first === null) return 0;
+    const name = streams.nameOf(first);
+    const pending = this.#pending.get(name);
+    const undecided = (this.#lost.get(name) ?? []).map(({ origin }) => origin);
+    const pendingOrigin = pending === undefined ? null : originOfEntry(state, pending);
+    if (pendingOrigin !== null) undecided.push(pendingOrigin);
+    if (!streams.exists(name)) return undecided.length;
+    const { waits } = await streams.summaryOf(name);
+    return waits.takenCount + undecided.filter((origin) => !waits.hasTaken(this.#refOf(origin))).length;
+  }
+
   /** Returns false, and takes nothing, unless the taker's steps end at `tail`. Call it under their lock. */
   async take(taker: Entry, { entry, origin, record, value }: Message, wait: string, tail: number): Promise<boolean> {
     const { state, jobStreams, nowMs } = this.context;

@@ -91,6 +91,7 @@ test.each(Object.keys(FAILURES))("a rerun after a take that has failed %s has th
   await using cluster = new PayloadCluster();
   const { taker, queue, ref } = await interruptedTake(cluster, moment, false);
   await taker.die();
+  expect((await queue.job(taker.ref)).error).toContain("also holds 1 later message ");
   await queue.call("POST", `/messages/${taker.ref}/rerun`, {});
   const again = await Taker.receive(queue);
   expect([await again.messages(), await queue.fates(ref)]).toEqual([["hello"], ["taken"]]);
