@@ -4,6 +4,7 @@
  * Such a job has several bodies: its own, and one in its steps for each message. The reference in the request says which one is replaced.
  */
 import { PicoError } from "../../../lib/errors.ts";
+import { describeAmbiguousEdit } from "../../../wire/taken-messages.ts";
 import type { RerunRequest } from "../definitions/queue-service.ts";
 import { readMessageBody } from "../workflows/messages/takeable.ts";
 import { cannotRerun } from "./cannot-rerun.ts";
@@ -21,6 +22,12 @@ export function toMessageEdit(ref: string, { bodyBase64 }: NonNullable<RerunRequ
   if ("value" in body) return { ref, value: body.value };
   const problem = `the job was taken as a message, and the corrected one could not be: ${body.reason}`;
   throw new PicoError("bad_request", `${problem}; give it a body that next can return`, { what: "body" });
+}
+
+/** `force` also confirms a forgotten compensation, so the error has that refusal too if it applies. */
+export function ambiguousEdit(takenCount: number, otherRefusal: PicoError | null): PicoError {
+  const other = otherRefusal === null ? "" : `. Also, ${otherRefusal.message}`;
+  return new PicoError("bad_request", describeAmbiguousEdit(takenCount) + other, { what: "body" });
 }
 
 export function messageNeedsEdit(takerRef: string): PicoError {

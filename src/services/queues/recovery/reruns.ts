@@ -39,7 +39,7 @@ import { cannotRerun } from "./cannot-rerun.ts";
 import { findFailures } from "./final-failures.ts";
 import { type ForgottenCompensation, findForgottenCompensation, refusalOf } from "./forgotten-compensation.ts";
 import { chooseKeptSteps, type KeptSteps, requireNoStoredSteps } from "./kept-steps.ts";
-import { cutAtMessage, messageNeedsEdit, toMessageEdit } from "./message-edits.ts";
+import { ambiguousEdit, cutAtMessage, messageNeedsEdit, toMessageEdit } from "./message-edits.ts";
 import { toReplacement } from "./replacement-record.ts";
 import { StepCopier } from "./step-copier.ts";
 
@@ -55,6 +55,8 @@ interface Plan extends KeptSteps {
   readonly finalFailures: RerunStep[];
   /** Unless this is null, the rerun must be forced. */
   readonly compensation: ForgottenCompensation | null;
+  /** The number of the job's messages, or 0 if the request names one of them. Unless it is 0, a new body must be forced. */
+  readonly takenCount: number;
 }
 
 /** What a request is about. */
@@ -101,8 +103,13 @@ export class Reruns {
     const stream = streams.nameOf((await this.#findDead(target)).first);
     return streams.withLock(stream, async () => {
       const dead = await this.#findDead(target);
-      const { preview, finalFailures, compensation } = await this.#plan(dead, from, options);
-      return { ...preview, ...(finalFailures.length > 0 && { finalFailures }), ...(compensation !== null && { needsForce: true }) };
+      const { preview, finalFailures, compensation, takenCount } = await this.#plan(dead, from, options);
+      return {
+        ...preview,
+        ...(finalFailures.length > 0 && { finalFailures }),
+        ...(compensation !== null && { needsForce: true }),
+        ...(takenCount > 0 && { takenMessages: takenCount }),
+      };
     });
   }
 
@@ -157,8 +164,9 @@ export class Reruns {
       const dead = await this.#findDead(target);
       // A node of release 0.11.0 runs a private job, but does not erase it. No erasure applies to a job without a key.
       if (dead.record.key !== null) requireFeature(this.context.view, "keyedReruns");
-      const { offsets, hasOpenCall, compensation } = await this.#plan(dead, request.from, { ...request, hasEdit: request.edit !== null });
-      if (compensation !== null && request.isForced !== true) throw refusalOf(compensation);
+      const plan = await this.#plan(dead, request.from, { ...request, hasEdit: request.edit !== null });
+      if (request.isForced !== true) requireNoForceNeeded(plan, request);
+      const { offsets, hasOpenCall } = plan;
       const requireFreeId = await deadLetters.idConflicts.prepareCheck(dead.record);
       requireFreeId();
       const toRecord = (replacement: JobOrigin): NewRecord => toReplacement(dead.job.record, replacement, bodyEdit);
@@ -238,7 +246,8 @@ export class Reruns {
     // A node of release 0.11.0 could cancel those children with the old job.
     if (kept.hasOpenCall) requireFeature(this.context.view, "openKeptCalls");
     const { final, abandonedCalls } = await findFailures(streams, stream, job);
-    return { ...kept, finalFailures: final, compensation: findForgottenCompensation(steps, abandonedCalls, kept) };
+    const takenCount = messageRef === null ? steps.summary.waits.takenCount : 0;
+    return { ...kept, takenCount, finalFailures: final, compensation: findForgottenCompensation(steps, abandonedCalls, kept) };
   }
 
   async #commit(dead: DeadJob, { replacement, request, keptCount, requireFreeId }: AppendedRerun, effects: Effects): Promise<void> {
@@ -273,6 +282,12 @@ export class Reruns {
   async #withdrawLetter({ isInDeadLetterQueue, ...row }: RerunRow): Promise<void> {
     if (isInDeadLetterQueue) await this.deps.deadLetters.actions.withdrawReplaced(row.letter, () => this.context.state.reruns.set(row));
   }
+}
+
+function requireNoForceNeeded({ compensation, takenCount }: Plan, { edit }: RerunRequest): void {
+  const refusal = compensation === null ? null : refusalOf(compensation);
+  if (edit !== null && takenCount > 0) throw ambiguousEdit(takenCount, refusal);
+  if (refusal !== null) throw refusal;
 }
 
 /** Tells a repeat of a request from another rerun of the same job. */

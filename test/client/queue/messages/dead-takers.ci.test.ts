@@ -97,6 +97,29 @@ describe("the dead letter of a job that has taken messages", () => {
   });
 });
 
+describe("a rerun that gives a job with messages a new body", () => {
+  test("is refused unless it is forced, and then replaces only the first body", async () => {
+    const { jobs, work } = await afterDeath(["bad", "b", "c"], debounce);
+    const remedy = refusal("bad_request", "has taken 2 later messages, and a new body would replace only the job's own; to correct one");
+    await expect(jobs[0].rerun({ value: "a", keepSteps: true })).rejects.toMatchObject(remedy);
+    await jobs[0].rerun({ value: "a", keepSteps: true, force: true });
+    await work();
+    expect(await jobs[0].result()).toEqual(["a", "b", "c"]);
+  });
+
+  test("needs no force if the job has only waited for one", async () => {
+    const { jobs } = await afterDeath(["bad"], debounce);
+    expect(await jobs[0].rerun({ value: "a", keepSteps: true })).toBeString();
+  });
+
+  test("needs --force on the command line", async () => {
+    const { refs, run } = await afterDeath(["bad", "b"], debounce);
+    const words = [refs[0], "--keep-steps", "--body", '"a"'];
+    expect(await run("rerun", ...words)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("has taken 1 later message,") });
+    expect(await run("rerun", ...words, "--force")).toMatchObject({ exitCode: 0 });
+  });
+});
+
 describe("a rerun of a message with a new value", () => {
   test("goes on from that message, and repeats no earlier step", async () => {
     const { queue, jobs, answered, work } = await afterDeath(["a", "b", "bad"]);
