@@ -32,7 +32,8 @@ interface History {
  * steps that never runs, and code outside steps that must not run twice.
  *
  * These failures use no attempts, have no backoff, and reach neither a `catch` nor `onError`. Nothing fails while another step's function
- * or a call is running, because that could change the winner of a race. A job without steps, waits or calls runs as usual.
+ * or a call is running, or while a step that has really failed has no outcome, because that could change the winner of a race. A job
+ * without steps, waits or calls runs as usual.
  */
 export function failEachStepOnce<Job extends SteppedJob, Result>(
   handler: (job: Job) => Result | Promise<Result>,
@@ -62,6 +63,11 @@ export function failEachStepOnce<Job extends SteppedJob, Result>(
 class DeliveryFailures {
   /** The number of calls and of functions of steps that are running. They would go on during a replay, and gain a lead. */
   #runningCount = 0;
+  /**
+   * The steps whose functions have thrown, and whose outcomes the handler has yet to get. Such a failure would overtake a step that is made
+   * to fail meanwhile, and the worker would then hold that step back for 30 s, as the possible loser of a race.
+   */
+  readonly #failingSteps = new Set<string>();
   #hasFailed = false;
 
   constructor(private readonly history: History) {}
@@ -74,7 +80,8 @@ class DeliveryFailures {
     Object.assign(job, {
       step: (...[name, run, options]: Parameters<typeof step>) => {
         // The worker reports a step that has no function.
-        return step.call(job, name, typeof run === "function" ? () => this.#failOrRun(name, run) : run, options);
+        const stepping = step.call(job, name, typeof run === "function" ? () => this.#failOrRun(name, run) : run, options);
+        return onceSettled(stepping, () => this.#failingSteps.delete(name));
       },
       call: (...given: Parameters<typeof call>) => this.#countCall(call.apply(job, given)),
       callEach: (...given: Parameters<typeof callEach>) => this.#countCall(callEach.apply(job, given)),
@@ -101,6 +108,9 @@ class DeliveryFailures {
     this.#runningCount += 1;
     try {
       return await run();
+    } catch (error) {
+      this.#failingSteps.add(name);
+      throw error;
     } finally {
       this.#runningCount -= 1;
     }
@@ -112,7 +122,8 @@ class DeliveryFailures {
     // Steps that start together must also start together in the next delivery.
     if (this.#hasFailed) throw new SnoozeError(0);
     history.unretriedSteps.delete(name);
-    if (history.failedSteps.has(name) || history.unretriedSteps.size >= UNRETRIED_STEPS_MAX || this.#runningCount > 0) return;
+    if (history.failedSteps.has(name) || history.unretriedSteps.size >= UNRETRIED_STEPS_MAX) return;
+    if (this.#runningCount > 0 || this.#failingSteps.size > 0) return;
     history.failedSteps.add(name);
     history.unretriedSteps.add(name);
     this.#fail();
@@ -126,11 +137,14 @@ class DeliveryFailures {
   #countCall<Value>(calling: Promise<Value>): Promise<Value> {
     this.history.hasSteps = true;
     this.#runningCount += 1;
-    const noteEnd = (): void => {
+    return onceSettled(calling, () => {
       this.#runningCount -= 1;
-    };
-    // The promise's own `then` would tell the worker that the handler awaits the call.
-    Promise.prototype.then.call(calling, noteEnd, noteEnd);
-    return calling;
+    });
   }
+}
+
+/** Returns the same promise. Its own `then` would tell the worker that the handler awaits it. */
+function onceSettled<Value>(operation: Promise<Value>, noteEnd: () => void): Promise<Value> {
+  Promise.prototype.then.call(operation, noteEnd, noteEnd);
+  return operation;
 }

@@ -88,6 +88,26 @@ test("a step's own failure still reaches its catch", async () => {
   expect(result).toBe("no route");
 });
 
+test("a step beside one that fails permanently is not held back like the loser of a race", async () => {
+  const errors = [];
+  const ship = () => {
+    throw new PermanentError("no route");
+  };
+  const result = await run(async (job) => {
+    const outcomes = await Promise.allSettled([job.step("ship", ship), job.step("pay", () => "paid")]);
+    return outcomes.map(({ status }) => status);
+  }, errors);
+  expect([result, errors.map(({ message }) => message)]).toEqual([["rejected", "fulfilled"], ["no route"]]);
+});
+
+test("a step that compensates a failure still fails once", async () => {
+  let catchCount = 0;
+  await run((job) =>
+    job.step("ship", () => Promise.reject(new PermanentError("no route"))).catch(() => ++catchCount && job.step("refund", () => {})),
+  );
+  expect(catchCount).toBe(3);
+});
+
 test("a step within another does not make the outer function run again", async () => {
   let outerCount = 0;
   const result = await run((job) => job.step("outer", async () => [++outerCount, await job.step("inner", () => "packed")]));

@@ -130,6 +130,22 @@ def test_the_own_failure_of_a_step_still_reaches_its_except(run):
     assert run(handler, on_error=lambda error, job: None) == "no route"
 
 
+def test_a_step_beside_one_that_fails_permanently_is_not_held_back_like_the_loser_of_a_race(run):
+    errors = []
+    starts = []
+
+    def ship():
+        raise PermanentError("no route")
+
+    async def handler(job):
+        starts.append(job.ref)
+        outcomes = await asyncio.gather(job.step_async("ship", ship), job.step_async("pay", str, "paid"), return_exceptions=True)
+        return [str(outcome) for outcome in outcomes]
+
+    assert run(handler, on_error=lambda error, job: errors.append(str(error))) == ["no route", "paid"]
+    assert (errors, len(starts)) == (["no route"], 3)
+
+
 def test_a_step_within_another_does_not_make_the_outer_function_run_again(run):
     attempts = []
     assert run(lambda job: job.step("outer", lambda: attempts.append(1) or job.step("inner", str, "packed"))) == "packed"
