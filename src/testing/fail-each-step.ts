@@ -77,17 +77,29 @@ class DeliveryFailures {
     if (this.history.hasFailed) replayAllReports(job);
     this.history.hasFailed = false;
     const { step, call, callEach, sleep, waitFor, next } = job;
+    const failures = this;
+    // Each method passes its own `this` on, so that one which the handler has destructured fails as it does in production.
     Object.assign(job, {
-      step: (...[name, run, options]: Parameters<typeof step>) => {
+      step(...[name, run, options]: Parameters<typeof step>) {
         // The worker reports a step that has no function.
-        const stepping = step.call(job, name, typeof run === "function" ? () => this.#failOrRun(name, run) : run, options);
-        return onceSettled(stepping, () => this.#failingSteps.delete(name));
+        const stepping = step.call(this, name, typeof run === "function" ? () => failures.#failOrRun(name, run) : run, options);
+        return onceSettled(stepping, () => failures.#failingSteps.delete(name));
       },
-      call: (...given: Parameters<typeof call>) => this.#countCall(call.apply(job, given)),
-      callEach: (...given: Parameters<typeof callEach>) => this.#countCall(callEach.apply(job, given)),
-      sleep: (...given: Parameters<typeof sleep>) => this.#noteWait(sleep.apply(job, given)),
-      waitFor: (...given: Parameters<typeof waitFor>) => this.#noteWait(waitFor.apply(job, given)),
-      next: (...given: Parameters<typeof next>) => this.#noteWait(next.apply(job, given)),
+      call(...given: Parameters<typeof call>) {
+        return failures.#countCall(call.apply(this, given));
+      },
+      callEach(...given: Parameters<typeof callEach>) {
+        return failures.#countCall(callEach.apply(this, given));
+      },
+      sleep(...given: Parameters<typeof sleep>) {
+        return failures.#noteWait(sleep.apply(this, given));
+      },
+      waitFor(...given: Parameters<typeof waitFor>) {
+        return failures.#noteWait(waitFor.apply(this, given));
+      },
+      next(...given: Parameters<typeof next>) {
+        return failures.#noteWait(next.apply(this, given));
+      },
     });
   }
 

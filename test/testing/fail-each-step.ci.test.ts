@@ -227,6 +227,15 @@ test("a mistake in a step is reported as without the wrapper", async () => {
   await expect(run((job) => job.step("pay", 7))).rejects.toThrow("has a number in place of a function");
 });
 
+test.each(["step", "sleep", "waitFor", "next", "call", "callEach"])("a destructured %s fails as without the wrapper", async (name) => {
+  const queue = client().queue(`destructured-${name}`);
+  await queue.create(SETTINGS);
+  const job = queue.job(await queue.send(null));
+  const handler = ({ [name]: method }) => method("pay", () => {});
+  await queue.work(failEachStepOnce(handler), { untilEmpty: true, onError: () => {} });
+  expect((await job.describe()).error).toContain(`${name} was called without its job`);
+});
+
 test("anything but a handler of work is refused", async () => {
   expect(() => failEachStepOnce({})).toThrow("failEachStepOnce got an object; pass the handler of work");
   await expect(failEachStepOnce(() => {})([])).rejects.toThrow("use it with work, and not workBatch");
