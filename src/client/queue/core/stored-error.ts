@@ -13,7 +13,7 @@ export function toStoredError(error: unknown, depth = 0): StoredError {
       // The message of an `AggregateError` does not say what has failed, and may be empty.
       const reason = cause === undefined ? groupedErrorsText(error) : cause;
       return {
-        name: typeof name === "string" ? cut(name) : "Error",
+        name: cut(nameOf(error, name)),
         message: cut(message),
         ...(typeof code === "string" && { code: cut(code) }),
         ...(Number.isFinite(code) && { code: code as number }),
@@ -32,6 +32,13 @@ export function toStoredText(error: unknown): StoredError {
   return { name: "Error", message: cut(errorText(error)) };
 }
 
+/** A class that extends `Error` inherits that name, unless it sets its own. A `catch` around a step needs a way to recognize it. */
+function nameOf(error: unknown, name: unknown): string {
+  if (typeof name === "string" && name !== "Error") return name;
+  return (error instanceof Error && error.constructor.name) || "Error";
+}
+
 function cut(text: string): string {
-  return text.slice(0, TEXT_CHARACTERS_MAX).toWellFormed();
+  const kept = text.length <= TEXT_CHARACTERS_MAX ? text : `${text.slice(0, TEXT_CHARACTERS_MAX - 1)}…`;
+  return kept.toWellFormed();
 }

@@ -62,4 +62,5 @@ def error_from_document(document: Document, error_class: type[StoredError] = Sto
 
 
 def _cut(text: str) -> str:
-    return text[:TEXT_CHARACTERS_MAX].encode("utf-8", "replace").decode()
+    kept = text if len(text) <= TEXT_CHARACTERS_MAX else text[: TEXT_CHARACTERS_MAX - 1] + "…"
+    return kept.encode("utf-8", "replace").decode()
