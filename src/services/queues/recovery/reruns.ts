@@ -36,6 +36,7 @@ import type { RerunRow } from "../state/format/record.ts";
 import type { Parents } from "../workflows/children/parents.ts";
 import type { StepStreams } from "../workflows/steps/step-streams.ts";
 import { cannotRerun } from "./cannot-rerun.ts";
+import { recallDeadTaker } from "./dead-takers.ts";
 import { findFailures } from "./final-failures.ts";
 import { type ForgottenCompensation, findForgottenCompensation, refusalOf } from "./forgotten-compensation.ts";
 import { chooseKeptSteps, type KeptSteps, requireNoStoredSteps } from "./kept-steps.ts";
@@ -136,11 +137,21 @@ export class Reruns {
 
   async #findTarget(named: JobOrigin, hasEdit: boolean): Promise<Target> {
     const { state } = this.context;
-    if (state.totals.taken !== undefined) await this.deps.jobs.dropIfDuplicate(named);
+    if (state.totals.taken !== undefined) await this.#recallTaker(named);
     const taker = state.takerOf(named);
     if (taker === null) return { origin: named, messageRef: null };
     if (!hasEdit) throw messageNeedsEdit(this.#refOf(taker));
     return { origin: taker, messageRef: this.#refOf(named) };
+  }
+
+  /** The queue may have forgotten that the job was taken. */
+  async #recallTaker(job: JobOrigin): Promise<void> {
+    const { state } = this.context;
+    const { jobs, deadLetters, streams } = this.deps;
+    await jobs.dropIfDuplicate(job);
+    if (state.linkOf(job) !== null || state.history.find(job) !== null) return;
+    await deadLetters.appender.catchUp();
+    if ((await jobs.findJobOrCopy(job)) === null) await recallDeadTaker(this.context, { letters: deadLetters.reader, streams }, job);
   }
 
   /** If the replacement has died, the request may be a new one. It must then neither repeat any steps nor seem to have had an effect. */

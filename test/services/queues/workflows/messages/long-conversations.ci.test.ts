@@ -105,6 +105,16 @@ describe("a message that later ones have pushed out of the queue's tables", () =
     expect((await queue.job(cancelled)).takenBy).toBeUndefined();
   });
 
+  test("can still be corrected once its taker has died, unlike a job that was not taken", async () => {
+    await using cluster = new PayloadCluster();
+    const { taker, queue, ref, cancelled } = await forgottenMessage(cluster);
+    await taker.die();
+    expect(await queue.errorOf("POST", `/messages/${cancelled}/rerun`, { body: "5" })).toMatch(/^409 the job is not dead/);
+    const replacement = await queue.call("POST", `/messages/${ref}/rerun`, { body: "5" });
+    expect(await queue.call("POST", `/messages/${ref}/rerun`, { body: "5" })).toEqual(replacement);
+    expect(await (await Taker.receive(queue)).messages()).toEqual([5]);
+  });
+
   test("still passes a signal on", async () => {
     await using cluster = new PayloadCluster();
     const { taker, queue, ref } = await forgottenMessage(cluster);
