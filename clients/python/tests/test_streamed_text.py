@@ -1,10 +1,14 @@
 """A reader that starts over at each `on_attempt` ends with the right text, whichever part of the job has run again."""
 
+import asyncio
+import contextlib
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from picomq_client import StepError
+from picomq_client import JobError, StepError
 from picomq_client._progress_follower import ProgressFollower
 from picomq_client.testing import fast_forward
 
@@ -120,3 +124,69 @@ def test_each_report_that_still_counts_comes_again_in_its_place(events, expected
         follower.follow({"type": "started", "attempt": 1} if event == "start" else {"type": "progress", "value": value, **of_step})
     follower.release_all()
     assert "".join(calls) == expected
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_reports_from_a_thread_pool_belong_to_the_running_step(queue, is_async):
+    drafts = ["Lyon", "Paris"]
+
+    def check_draft():
+        if drafts:
+            raise ConnectionError
+
+    def answer(job):
+        with ThreadPoolExecutor(1) as pool:
+            list(pool.map(job.report, ["It is ", drafts.pop(0)]))
+        check_draft()
+
+    async def answer_async(job):
+        for words in ("It is ", drafts.pop(0)):
+            await asyncio.get_running_loop().run_in_executor(None, job.report, words)
+        check_draft()
+
+    def handle(job):
+        job.step("answer", answer, job)
+        job.sleep("review", DAY)
+        job.report(".")
+
+    async def handle_async(job):
+        await job.step_async("answer", answer_async, job)
+        await job.sleep_async("review", DAY)
+        await job.report_async(".")
+
+    queue.update_settings(attempts_max=2, backoff=0)
+    job = queue.job(queue.send(None, output=True))
+    with fast_forward(job):
+        queue.work(handle_async if is_async else handle, until_empty=True)
+    words = []
+    job.result(on_attempt=lambda _: words.clear(), on_progress=words.append)
+    assert "".join(words) == "It is Paris."
+
+
+@pytest.mark.parametrize("reporter", ["handler", "branch"])
+def test_a_report_beside_a_step_in_another_thread_does_not_belong_to_that_step(queue, reporter):
+    has_started = threading.Event()
+    has_reported = threading.Event()
+
+    def fail():
+        has_started.set()
+        has_reported.wait()
+        raise ConnectionError
+
+    def report(job):
+        has_started.wait()
+        job.report("waiting")
+        has_reported.set()
+
+    def handle(job):
+        with ThreadPoolExecutor(2) as pool:
+            pool.submit(job.step, "answer", fail)
+            report(job) if reporter == "handler" else pool.submit(report, job)
+
+    queue.update_settings(attempts_max=1)
+    job = queue.job(queue.send(None, output=True))
+    queue.work(handle, until_empty=True)
+    words = []
+    with contextlib.suppress(JobError):
+        job.result(on_attempt=lambda _: words.clear(), on_progress=words.append)
+    assert words == ["waiting"]

@@ -1,5 +1,6 @@
 /** A reader that starts over at each `onAttempt` ends with the right text, whichever part of the job has run again. */
 import { expect, test } from "bun:test";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { PicoClient, unchecked } from "../../../src/client/index.ts";
 import { ProgressFollower } from "../../../src/client/queue/progress-follower.ts";
 import { fastForward } from "../../../src/testing/index.ts";
@@ -105,4 +106,47 @@ test.each([
   ["a step's retry leaves a concurrent step's reports", "start x@a1 y@b1 X@a2 z@b1", "|xy|Xyz"],
 ])("%s", async (_name, events, expected) => {
   expect(await callsFor(events)).toBe(expected);
+});
+
+test.each([
+  ["outside the handler", false],
+  ["by an earlier step", true],
+])("reports from a connection that was opened %s belong to the running step", async (_where, isOpenedByStep) => {
+  const queue = await newQueue({ body: unchecked(), progress: unchecked() }, { attemptsMax: 2, backoffMs: 0 });
+  const job = queue.job(await queue.send(null));
+  // A socket calls its listeners in the async context in which it was opened.
+  let runAsListener = AsyncLocalStorage.snapshot();
+  const drafts = ["Lyon", "Paris"];
+  const handler = async (answer): Promise<void> => {
+    await answer.step("connect", () => {
+      if (isOpenedByStep) runAsListener = AsyncLocalStorage.snapshot();
+    });
+    await answer.step("answer", async () => {
+      for (const words of ["It is ", drafts.shift()]) await runAsListener(() => answer.report(words));
+      if (drafts.length > 0) throw new Error("the model is overloaded");
+    });
+    await answer.sleep("review", DAY_MS);
+    await answer.report(".");
+  };
+  const [live] = await Promise.all([textOf(job), queue.work(handler, QUIETLY), fastForward(job)]);
+  expect([live, await textOf(job)]).toEqual(Array(2).fill("It is Paris."));
+});
+
+test("the handler's own report beside a running step stays when that step fails", async () => {
+  const queue = await newQueue({ body: unchecked(), progress: unchecked() }, { attemptsMax: 1 });
+  const job = queue.job(await queue.send(null));
+  const handler = async (answer): Promise<void> => {
+    const started = Promise.withResolvers();
+    const ended = Promise.withResolvers();
+    const answering = answer.step("answer", () => {
+      started.resolve();
+      return ended.promise;
+    });
+    await started.promise;
+    await answer.report("Waiting");
+    ended.reject(new Error("the model is overloaded"));
+    await answering.catch(() => {});
+  };
+  await queue.work(handler, QUIETLY);
+  expect(await textOf(job)).toBe("Waiting");
 });

@@ -12,6 +12,7 @@ import type { EndStay } from "../core/left-handlers.ts";
 import { PermanentError, QueueMessage, SnoozeError } from "../core/message.ts";
 import { runAsParent } from "../core/parent-jobs.ts";
 import type { TraceSource } from "../core/tracing.ts";
+import { runInHandlerContext } from "../steps/core/reporting-step.ts";
 import { JobSteps, type JobStepsDeps } from "../steps/job-steps.ts";
 import type { QueueHandler } from "./work-options.ts";
 
@@ -128,7 +129,7 @@ export class HandlerRun implements TraceSource {
         this.#steps?.noteLateEnd();
         reject(error);
       };
-      Promise.resolve(handler(this.delivery.job)).then(onReturn, onThrow);
+      Promise.resolve(runInHandlerContext(this.delivery, () => handler(this.delivery.job))).then(onReturn, onThrow);
     });
   }
 

@@ -41,6 +41,7 @@ from .reporter import Reporter
 from .routes import Routes
 from .signals import is_request_to_exit
 from .steps.delivery import Delivery
+from .steps.running_steps import handler_lease
 from .steps.state import DeliveryDeps
 
 
@@ -114,6 +115,7 @@ class Handling:
         """Returns the job's result, or raises what decides its outcome."""
         self._started_at = time.monotonic()
         set_variable(unfinished_calls, self._pool_calls)
+        set_variable(handler_lease, self._lease)
         ending = Ending.of(lambda: self._invocation.run(job, self._conclude, self._note_hook_error))
         with self._lock:
             if (ending.error is None or is_final(ending.error)) and self.may_still_succeed():

@@ -31,10 +31,12 @@ from .output import Output
 from .step_runner import StepRunner
 from .steps import calling
 from .steps.attempts import NO_OPTIONS, StepAttempt, StepOptions, StopEvent, step_attempt_of
+from .steps.calls import Call
 from .steps.delivery import Delivery
 from .steps.guard import NO_GUARD
 from .steps.messages.next_call import NextCall
 from .steps.messages.taking import BodyParser, Taking
+from .steps.running_steps import RunningSteps
 from .steps.signal_values import SignalParser, parse_signal
 
 
@@ -76,6 +78,7 @@ class Job(Record[Body_co], StepRunner):
         self._url = transport.url
         self._is_ordered: bool = message.get("ordered", False)
         self._lease = lease
+        self._running_steps = RunningSteps(lease)
         self._output = output
         self._open_steps = open_steps
         self._report_step_failure = report_step_failure
@@ -146,17 +149,24 @@ class Job(Record[Body_co], StepRunner):
             await (asyncio.sleep(0) if output is None else in_thread(lambda: output.report(value, step, is_replayed=is_replayed)))
 
     def _reporting_step(self) -> Document | None:
-        """Returns the name and the attempt of the step whose function is running here, if any."""
+        """Returns the name and the attempt of the step to which a report from here belongs, if any."""
+        step, attempt = self._find_reporter()
+        return None if step is None else {"name": step.name, "attempt": attempt}
+
+    def _find_reporter(self) -> tuple[Call | None, int]:
         step = calling.current_step.get()
-        return {"name": step.name, "attempt": self.attempt} if step is not None and step.phase == "running" else None
+        if step is not None and step.phase == "running":
+            return step, self.attempt
+        found = self._running_steps.find_reporter(step)
+        return (None, self.attempt) if found is None else (found[0], found[1].number)
 
     def _is_replaying(self) -> bool:
         return self._lease.takes_replayed and self._reporting_step() is None and self._open_steps().is_replaying()
 
     def _reporting(self) -> contextlib.AbstractContextManager[None]:
         """A report shows that the handler is working. That is no news within a plain step, whose reports must not delay a held result."""
-        step = calling.current_step.get()
-        is_in_plain_step = step is not None and step.phase == "running" and not step.inner_names
+        step, _ = self._find_reporter()
+        is_in_plain_step = step is not None and not step.inner_names
         return contextlib.nullcontext() if is_in_plain_step else self._open_steps().reporting()
 
     def with_options(
@@ -177,7 +187,9 @@ class Job(Record[Body_co], StepRunner):
 
     def _step_context(self, options: StepOptions = NO_OPTIONS) -> calling.StepContext:
         report_failure = partial(self._report_step_failure, job=self)
-        return calling.StepContext(self._open_steps(), self._step_guard, options, report_failure, self._discard_reports)
+        return calling.StepContext(
+            self._open_steps(), self._step_guard, options, report_failure, self._discard_reports, self._running_steps
+        )
 
     def _discard_reports(self, step: str) -> None:
         if self._output is not None:

@@ -27,6 +27,12 @@ export function isWithinStepOf(delivery: Delivery): boolean {
   return currentStepNameOf(delivery) !== null;
 }
 
+/** Whether a step of this delivery has started the current code, even if that step has ended since. */
+export function hasContextOfStep(delivery: Delivery): boolean {
+  const context = currentStep?.getStore();
+  return context?.operation.delivery === delivery && !context.isReport;
+}
+
 /** Returns the name of the running step of this delivery inside whose function the current code runs, or null if there is none. */
 export function currentStepNameOf(delivery: Delivery): string | null {
   const operation = currentStep?.getStore()?.operation;

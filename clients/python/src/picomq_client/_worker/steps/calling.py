@@ -22,6 +22,7 @@ from .attempts import StepAttempt, StepOptions, current_attempt
 from .calls import Call, CallType, ChildCall, Reply, Result, current_caller
 from .delivery import Delivery
 from .guard import NO_GUARD, StepGuard, StepRefused
+from .running_steps import RunningSteps
 
 #: The step whose function is running.
 current_step: contextvars.ContextVar[Call | None] = contextvars.ContextVar("picomq_step", default=None)
@@ -36,6 +37,7 @@ class StepContext:
     report_failure: Callable[[BaseException, StepAttempt], None]
     #: Tells the readers of the job's output that the attempt of this step has failed.
     discard_reports: Callable[[str], None]
+    running_steps: RunningSteps
 
 
 def step(context: StepContext, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
@@ -212,6 +214,7 @@ def _running_function(context: StepContext, call: Call, attempt: StepAttempt) ->
     outer_attempt = current_attempt.get()
     set_variable(current_step, call)
     set_variable(current_attempt, attempt)
+    context.running_steps.add(call, attempt)
     try:
         yield
     except (asyncio.CancelledError, GeneratorExit):
@@ -226,6 +229,7 @@ def _running_function(context: StepContext, call: Call, attempt: StepAttempt) ->
         context.delivery.fail(call, attempt, only_error_of(error), context.report_failure)
     finally:
         attempt.has_ended = True
+        context.running_steps.remove(call)
         set_variable(current_step, outer_step)
         set_variable(current_attempt, outer_attempt)
 
