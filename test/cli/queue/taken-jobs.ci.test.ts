@@ -36,3 +36,12 @@ test("a job that cannot be taken says why", async () => {
   await taker.wait("reply");
   expect((await run(taker, "job", ref)).errors).toContain("but this job cannot be taken, because its body is null");
 });
+
+test.each(["reply", "reply (next)", "later (next)"])("the signal %p for a next is refused with the remedy", async (name) => {
+  await using cluster = new PayloadCluster();
+  const taker = await Taker.start(cluster);
+  await taker.wait("reply");
+  const { exitCode, errors } = await run(taker, "signal", taker.ref, name, '"hello"');
+  expect([exitCode, errors]).toEqual([1, expect.stringContaining("send a job with this job's key instead")]);
+  expect((await run(taker, "steps", taker.ref)).output).not.toContain("hello");
+});
