@@ -22,7 +22,9 @@ test("a taken job leads to its taker", async () => {
   expect(output.trimEnd().split("\t").slice(6)).toEqual(["taken", expect.any(String), taker.ref]);
   expect(errors).toContain(note);
   expect(JSON.parse((await run(taker, "job", ref, "--json")).output)).toMatchObject({ outcome: "taken", takenBy: taker.ref });
-  expect((await run(taker, "steps", taker.ref)).output).toEndWith(`\tsignal\treply (next)\t-\t"hello"\t${ref}\n`);
+  const steps = (await run(taker, "steps", taker.ref)).output;
+  expect(steps).toContain("\tnext\treply (next)\t");
+  expect(steps).toEndWith(`\tmessage\treply (next)\t-\t"hello"\t${ref}\n`);
   expect((await run(taker, "describe")).output).toContain("succeeded=0 failed=0 taken=1");
   expect(await run(taker, "result", ref)).toMatchObject({ exitCode: 0, output: "", errors: expect.stringContaining("as a message") });
   expect((await run(taker, "signal", ref, "approval")).errors).toContain(`${note}, so the signal goes there`);
