@@ -8,6 +8,7 @@ import { headersOfOptions, type SendOptions } from "../../client/queue/sending/s
 import { SourceAppender } from "../../client/queue/sending/source-appender.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { isJson } from "../../lib/encoding/json-text.ts";
 import { withoutByteOrderMark } from "../../lib/encoding/saved-text.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { randomBelow } from "../../lib/random.ts";
@@ -25,10 +26,12 @@ import { openWriteOnlyLines } from "../connection/write-only-lines.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
+import { printNote } from "../framework/print-note.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { PRIORITY_FLAG, readPriority } from "./priority-flag.ts";
 import { readDuration } from "./setting-flags.ts";
+import { unlessFailed } from "./signal-report.ts";
 
 const FORMATS = ["auto", "lines", "json"] as const;
 /** The flags that apply only to stdin. */
@@ -110,6 +113,10 @@ async function sendOne({ values, self }: CommandCall, { queue }: OpenQueue, mess
   const ref = await queue.send(utf8Encoder.encode(message), options);
   if (values.isOn("--ref") || values.isOn("--output")) await printLines(self, [ref]);
   self.errors.write("sent=1\n");
+  // A job that waits for a message cannot take plain text, which then holds up the later jobs of its key.
+  if (options.key === null || isJson(message)) return;
+  const notTaken = (await unlessFailed(queue.job(ref).describe()))?.notTaken;
+  if (notTaken !== undefined) printNote(self, notTaken);
 }
 
 async function sendInput({ values, self }: CommandCall, { settings, queue }: OpenQueue, notice: OutageNotice): Promise<number> {

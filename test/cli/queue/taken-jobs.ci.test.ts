@@ -47,3 +47,12 @@ test.each(["reply", "reply (next)", "later (next)"])("the signal %p for a next i
   expect([exitCode, errors]).toEqual([1, expect.stringContaining("send a job with this job's key instead")]);
   expect((await run(taker, "steps", taker.ref)).output).not.toContain("hello");
 });
+
+test("a send of a body that is not JSON says that the waiting job cannot take it", async () => {
+  await using cluster = new PayloadCluster();
+  const taker = await Taker.start(cluster);
+  await taker.wait("reply");
+  const { exitCode, errors } = await run(taker, "send", "hello", "--key", "a");
+  expect([exitCode, errors]).toEqual([0, expect.stringContaining("but this job cannot be taken, because its body is not JSON")]);
+  expect((await run(taker, "send", "hello", "--key", "b")).errors).toBe("sent=1\n");
+});
