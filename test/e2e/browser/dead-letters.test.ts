@@ -243,6 +243,35 @@ describeInBrowser("dead letters", () => {
     TEST_MS_MAX,
   );
 
+  test(
+    "a letter that holds messages says so in its row, on its page and before it is discarded or edited",
+    async () => {
+      const queue = new PicoClient({ url: dashboard.picoUrl }).queue("chats");
+      await queue.create({ ordered: true, attemptsMax: 1 });
+      const ref = await queue.send(1, { key: "anna" });
+      await queue.send(2, { key: "anna" });
+      await queue.work((job) => job.next("reply", 0).then(() => Promise.reject(new Error("refused"))), { untilEmpty: true, onError() {} });
+      await jobsOf("chats", "dead");
+      const note = "This dead letter also holds 1 later message among its steps";
+      const page = await dashboard.open("#/queues/chats");
+      await page.locator(".job").getByText(note).waitFor();
+      await button(page, "Discard").click();
+      await page.getByRole("dialog").getByText(note).waitFor();
+
+      const jobPage = await dashboard.open(`#/queues/chats?job=${ref}`);
+      await jobPage.locator(".job-notice").getByText(note).waitFor();
+      await button(jobPage, "Edit").click();
+      await jobPage.getByRole("dialog").getByLabel("Body", { exact: true }).fill("3");
+      await button(jobPage, "Replace the letter").click();
+      await jobPage.getByText("Confirm that the correction is meant for the job's own body").waitFor();
+      await jobPage.getByLabel("Replace only the job's own body").check();
+      await button(jobPage, "Replace the letter").click();
+      await jobPage.getByText("A new job has replaced the letter").waitFor();
+      expect(await bodiesOf("chats", "ready")).toEqual(["3"]);
+    },
+    TEST_MS_MAX,
+  );
+
   test.each([
     ["Edit", "Replace the letter", "so nothing was sent"],
     ["Discard", "Discard permanently", "The job is ready already"],

@@ -1,7 +1,7 @@
 /** The dialogs that replace a dead job with a new one: from a step of its timeline, or with an edited body. */
 import { holdDialogFor, openDialog, showToast } from "../../dialogs.js";
 import { checkboxRow, element, field } from "../../dom.js";
-import { formatCount } from "../../format.js";
+import { formatCount, formatNumberOf } from "../../format.js";
 import { errorMessage } from "../../requests.js";
 import { queueHref } from "../../routes.js";
 import { findJob, previewRerun, rerunJob } from "../api.js";
@@ -20,6 +20,7 @@ const CALL_TEXT =
 const UNDONE_TEXT =
   "If the job has undone any step, as with a refund, run it again from the earliest of those. A kept step still counts as done.";
 const FORCE_TEXT = "This rerun forgets steps that came after a failure, and one of them may have undone a kept step.";
+const MESSAGE_REMEDY = "To correct one of those, pass its reference and the new body to pico queue rerun.";
 const CHILD_TEXT = "This job is a child. If its parent is dead too, redrive the parent afterwards, so that it gets the new result.";
 
 /** `from` is the name of a step. Rejects if the job cannot be rerun from there. Opens nothing once `signal` aborts. */
@@ -44,17 +45,19 @@ export async function openEditDialog(name, listed, onReplaced, signal) {
   const { letter, preview, parentNote } = await prepare(name, listed, undefined, signal);
   if (letter.payload !== undefined) throw new Error(PAYLOAD_TEXT);
   const editor = makeBodyEditor(letter);
+  const ownBody = makeOwnBodyConfirmation(preview);
   const start = await makeStartChoice(name, letter, preview);
   if (isUnwanted(signal)) return;
   const content = [
     ...takenOverWarning(letter),
     element("p", { class: "job-error" }, errorLineOf(letter)),
     element("fieldset", { class: "body-editor" }, editor.nodes),
+    ...ownBody.nodes,
     ...start.nodes,
     element("p", { class: "hint" }, REPLACE_TEXT),
     parentNote,
   ];
-  const submit = () => replace(name, letter, { ...start.read(), ...editor.read() }, onReplaced);
+  const submit = () => replace(name, letter, { ...ownBody.read(), ...start.read(), ...editor.read() }, onReplaced);
   openDialog({
     title: `Edit job ${nameOf(letter)}`,
     subject: letter.ref,
@@ -100,7 +103,8 @@ async function replace(name, letter, request, onReplaced) {
  * Returns `{ nodes, read() }`. `read` returns the members of the request, and throws unless their preview is shown.
  */
 async function makeStartChoice(name, letter, ofStart) {
-  if (ofStart.repeated.length === 0) return { nodes: [], read: () => ({}) };
+  // Waits for messages are kept in any case, but the server still asks where a job with such steps starts.
+  if (ofStart.repeated.length === 0) return { nodes: [], read: () => (ofStart.kept.length > 0 ? { keepSteps: true } : {}) };
   const steps = ofStart.repeated;
   const starts = [{ keepSteps: true }, ...steps.map((step) => ({ from: step.name }))];
   const box = element("div", { class: "rerun-preview", "aria-live": "polite" });
@@ -141,6 +145,18 @@ function makeConfirmation({ needsForce = false }) {
     nodes: [element("p", { class: "warning" }, FORCE_TEXT), checkboxRow(checkbox, "The job has undone none of the kept steps")],
     read,
   };
+}
+
+/** Like `makeConfirmation`, for a new body of a job that has taken messages. */
+function makeOwnBodyConfirmation({ takenMessages }) {
+  if (takenMessages === undefined) return { nodes: [], read: () => ({}) };
+  const checkbox = element("input", { type: "checkbox" });
+  const read = () => {
+    if (!checkbox.checked) throw new Error("Confirm that the correction is meant for the job's own body, and not for a later message.");
+    return { force: true };
+  };
+  const warning = `The job has taken ${formatNumberOf(takenMessages, "later message")}, and this edit changes none. ${MESSAGE_REMEDY}`;
+  return { nodes: [element("p", { class: "warning" }, warning), checkboxRow(checkbox, "Replace only the job's own body")], read };
 }
 
 function finalFailureNote({ finalFailures: [failure] = [] }) {
