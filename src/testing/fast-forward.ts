@@ -37,7 +37,8 @@ export interface FastForwardOptions {
 
 /**
  * Ends the delays, sleeps and backoffs of a job and its descendants, in the order in which they would pass, while workers run them. Resolves
- * with the job's status once it is done, or waits only for a signal or a message that `timeOut` does not name.
+ * with the job's status once it is done, or waits only for a signal or a message that `timeOut` does not name. If the job is taken as a
+ * message, all this applies to its taker.
  *
  * Rejects with the job's error if it becomes a dead letter. It also rejects if the job stops at a wait before it has reached all that
  * `timeOut` names, because a misspelled name would make the test hang.
@@ -52,6 +53,7 @@ export async function fastForward(job: AnyJob, options: FastForwardOptions = {})
   const timeline = new Timeline();
   for (;;) {
     const status = await job.describe({ latest: true, ...callOptions });
+    if (status.takenBy !== undefined) return fastForward(job.sibling(status.takenBy), options);
     if (status.state === "done") return status;
     if (status.state === "dead") throw new Error(`job ${status.ref} has died: ${status.error}`);
     const family = await findDelayedFamily({ job, status }, callOptions);

@@ -140,3 +140,12 @@ test("it returns once a conversation has read its messages and waits for another
   expect(await job.result()).toEqual(["why?", "timed out"]);
   await working;
 });
+
+test("it goes on with the taker of a message", async () => {
+  const queue = await newQueue(SCHEMAS, { ordered: true });
+  const first = await queue.send("hello", { key: "customer" });
+  const message = queue.job(await queue.send("why?", { key: "customer" }));
+  const working = queue.work((job) => job.next("question", DAY_MS).then(() => job.sleep("think", DAY_MS)), AT_ONCE);
+  expect(await fastForward(message)).toMatchObject({ ref: first, outcome: "succeeded" });
+  await working;
+});

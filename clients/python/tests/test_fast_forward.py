@@ -142,3 +142,16 @@ def test_a_snooze_is_skipped_although_a_wait_that_has_lost_a_race_is_open(queue)
 
     with pytest.raises(JobError, match="no stock"), fast_forward(queue.job(queue.send(None))):
         queue.work(handle, until_empty=True)
+
+
+def test_it_goes_on_with_the_taker_of_a_message(pico, name, start_worker):
+    def handle(job):
+        question = job.next("question", DAY)
+        job.sleep("think", DAY)
+        raise PermanentError(f"no answer to {question}")
+
+    queue = pico.queue(name)
+    queue.create(ordered=True)
+    first, message = queue.send_many(["hello", "why"], key="customer")
+    with pytest.raises(JobError, match=f"job {first} has died.*no answer to why"), fast_forward(queue.job(message)):
+        start_worker(queue, handle)

@@ -28,7 +28,8 @@ OWN_SNOOZE_SECONDS_MAX = DELAY_MAX - DAY
 def fast_forward(job: JobHandle, *, time_out: Collection[str] = ()) -> Iterator[None]:
     """Ends the delays, sleeps and backoffs of a job and its descendants, in the order in which they would pass, while the block runs.
 
-    The block is left once the job is done, or waits only for a signal or a message that `time_out` does not name.
+    The block is left once the job is done, or waits only for a signal or a message that `time_out` does not name. If the job is
+    taken as a message, all this applies to its taker.
 
     Args:
         time_out: The names of the calls of `wait_for` and `next` that time out.
@@ -59,9 +60,9 @@ def fast_forward(job: JobHandle, *, time_out: Collection[str] = ()) -> Iterator[
             advancing.result()
         finally:
             is_abandoned.set()
-    status = job.describe(latest=True)
+    status = forwarder.job.describe(latest=True)
     if status.state == "dead":
-        raise JobError(f"job {job.ref} has died: {status.error}", reason="dead", outcome=None)
+        raise JobError(f"job {forwarder.job.ref} has died: {status.error}", reason="dead", outcome=None)
 
 
 @dataclass(frozen=True)
@@ -73,7 +74,8 @@ class _Found:
 
 class _Forwarder:
     def __init__(self, job: JobHandle, time_out: Collection[str]) -> None:
-        self._job = job
+        #: The given job, or its taker once it has been taken as a message.
+        self.job = job
         self._time_out = time_out
         self._unreached = set(time_out)
         self._skipped_seconds = 0.0
@@ -82,7 +84,10 @@ class _Forwarder:
 
     def advance(self) -> bool:
         """Ends the deadline that would pass first. Returns False if the job has ended, or needs a signal or a message."""
-        found = _find(self._job)
+        found = _find(self.job)
+        if found.status.taken_by is not None:
+            self.job = _relative(self.job, self.job._queue, found.status.taken_by)
+            return True
         if found.status.state in ("done", "dead"):
             return False
         family = _find_delayed_family(found)
@@ -121,11 +126,11 @@ class _Forwarder:
         if not self._unreached:
             return
         # Nothing else can end a worker that waits for an empty queue.
-        self._job.cancel()
+        self.job.cancel()
         awaited = next((wait for member in family for wait in member.status.waits), None)
         kind = "message" if awaited is not None and awaited.is_for_next else "signal"
         name = None if awaited is None else _given_name_of(awaited)
-        problem = f"job {self._job.ref} waits for the {kind} {name!r}, and has not reached {sorted(self._unreached)}"
+        problem = f"job {self.job.ref} waits for the {kind} {name!r}, and has not reached {sorted(self._unreached)}"
         raise ValueError(f"{problem}; send that {kind} first, or correct time_out")
 
 
@@ -137,6 +142,10 @@ def _given_name_of(wait: Wait) -> str:
 def _find(job: JobHandle) -> _Found:
     document = job._find_latest()
     return _Found(job, document, read_job_status(document))
+
+
+def _relative(job: JobHandle, queue: str, ref: str) -> JobHandle:
+    return JobHandle(job._transport, job._result_waits, queue, ref)
 
 
 def _find_delayed_family(parent: _Found) -> list[_Found] | None:
@@ -164,7 +173,7 @@ def _find_delayed_family(parent: _Found) -> list[_Found] | None:
 
 def _find_original(parent: JobHandle, queue: str, ref: str) -> _Found:
     """A child that is a duplicate stands for its original."""
-    child = _find(JobHandle(parent._transport, parent._result_waits, queue, ref))
+    child = _find(_relative(parent, queue, ref))
     return child if child.status.duplicate_of is None else _find_original(parent, queue, child.status.duplicate_of)
 
 
