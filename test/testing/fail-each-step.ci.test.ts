@@ -100,6 +100,19 @@ test("a step beside one that fails permanently is not held back like the loser o
   expect([result, errors.map(({ message }) => message)]).toEqual([["rejected", "fulfilled"], ["no route"]]);
 });
 
+test("a step beside one that ends a Promise.all still runs before the compensation", async () => {
+  const events = [];
+  const bookHotel = () => {
+    throw new PermanentError("no room");
+  };
+  await run((job) =>
+    Promise.all([job.step("hotel", bookHotel), job.step("flight", () => events.push("flight"))]).catch(() =>
+      job.step("undo", () => events.push("undo")),
+    ),
+  );
+  expect(events).toEqual(["flight", "undo"]);
+});
+
 test("a step that compensates a failure still fails once", async () => {
   let catchCount = 0;
   await run((job) =>
