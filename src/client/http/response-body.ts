@@ -11,7 +11,7 @@ const SMALL_BODY_BYTES = 4 * KIB;
  * network throws if the body is cut off.
  */
 export async function readBody(response: Response, bytesMax: number, progressBytes: number, onProgress: () => void): Promise<Uint8Array> {
-  if (isSmall(response)) {
+  if (isSmallBody(response.headers.get("content-length"), response.headers.get("content-encoding"))) {
     const body = new Uint8Array(await response.arrayBuffer());
     if (body.length > bytesMax) throw tooLarge(bytesMax);
     return body;
@@ -33,10 +33,9 @@ export async function readBody(response: Response, bytesMax: number, progressByt
   }
 }
 
-/** The length of a compressed body does not tell its size. */
-function isSmall({ headers }: Response): boolean {
-  const length = headers.get("content-length");
-  return length !== null && Number(length) <= SMALL_BODY_BYTES && !headers.has("content-encoding");
+/** Takes the headers `Content-Length` and `Content-Encoding`. The length of a compressed body does not tell its size. */
+export function isSmallBody(length: string | null, encoding: string | null): boolean {
+  return length !== null && Number(length) <= SMALL_BODY_BYTES && encoding === null;
 }
 
 function tooLarge(bytesMax: number): Error {
