@@ -164,7 +164,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
 const TESTED_SEPARATELY = ["PicoClient.work", "PicoQueue.work", "PicoQueue.workBatch", "QueueMessage.report"];
 
 /** These end with their delivery's lease, which `queue/steps.ci.test.ts` checks for the first three. */
-const BOUND_TO_LEASE = ["QueueMessage.step", "QueueMessage.sleep", "QueueMessage.waitFor", "QueueMessage.call", "QueueMessage.callEach"];
+const BOUND_TO_LEASE = ["step", "sleep", "waitFor", "next", "call", "callEach"].map((method) => `QueueMessage.${method}`);
 
 const NEVER_WAITING = [
   ...["stream", "topic", "group", "queue", "relay"].map((method) => `PicoClient.${method}`),
@@ -176,6 +176,7 @@ const NEVER_WAITING = [
   ...["PicoStream", "PicoTopic", "PicoQueue"].map((name) => `${name}.outboxStatement`),
   "PicoQueue.outboxBatchStatement",
   "PicoJob.relative",
+  "PicoJob.sibling",
   "QueueMessage.defer",
   "StreamError.with",
 ];
