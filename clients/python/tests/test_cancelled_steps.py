@@ -10,7 +10,7 @@ from concurrent import futures
 import anyio
 import pytest
 
-from picomq_client import Client, Snooze
+from picomq_client import Client, Snooze, StepError
 from support.proxy import PASS
 from support.waiting import WAIT_SECONDS_MAX
 
@@ -379,3 +379,26 @@ def test_the_worker_warns_if_a_timeout_has_not_stopped_its_step(queue, job, capl
     queue.work(handler, until_empty=True)
     assert caplog.text.count("has run both 'ship' and 'refund'") == 1
     assert REMEDY in caplog.text
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_cancel_of_a_task_within_the_function_is_a_failed_attempt(queue, is_async):
+    attempts = []
+
+    async def pay(job):
+        attempts.append(job.attempt)
+        request = asyncio.create_task(asyncio.Event().wait())
+        request.cancel()
+        await request
+
+    async def handle(job):
+        steps = job.with_options(attempts_max=2, backoff=0)
+        try:
+            await (steps.step_async("pay", pay, job) if is_async else asyncio.to_thread(steps.step, "pay", lambda: asyncio.run(pay(job))))
+        except StepError as error:
+            return str(error)
+
+    queue.update_settings(attempts_max=1)
+    job = queue.job(queue.send(None, output=True))
+    queue.work(handle, until_empty=True)
+    assert (job.result(0), attempts) == ("the function raised CancelledError, although its step was not cancelled", [1, 2])

@@ -216,7 +216,8 @@ def _running_function(context: StepContext, call: Call, attempt: StepAttempt) ->
     set_variable(current_attempt, attempt)
     context.running_steps.add(call, attempt)
     try:
-        yield
+        with _failing_for_inner_cancel(context.delivery, call):
+            yield
     except (asyncio.CancelledError, GeneratorExit):
         context.delivery.cancel(call)
         raise
@@ -232,6 +233,18 @@ def _running_function(context: StepContext, call: Call, attempt: StepAttempt) ->
         context.running_steps.remove(call)
         set_variable(current_step, outer_step)
         set_variable(current_attempt, outer_attempt)
+
+
+@contextlib.contextmanager
+def _failing_for_inner_cancel(delivery: Delivery, call: Call) -> Iterator[None]:
+    """A function also raises `CancelledError` if it awaits another task that has been cancelled. That is a failure like any other."""
+    try:
+        yield
+    except asyncio.CancelledError as error:
+        has_pending_cancel = call.loop is not None and task_cancels.is_pending(call.caller)
+        if has_pending_cancel or call.cancelled_as is not None or call.is_cut_short or delivery.halt is not None:
+            raise
+        raise RuntimeError("the function raised CancelledError, although its step was not cancelled") from error
 
 
 def next_reply(delivery: Delivery, call: Call) -> Reply:

@@ -80,6 +80,12 @@ def is_withdrawn(task: object) -> bool:
     return count_cancels is not None and count_cancels() == 0
 
 
+def is_pending(task: object) -> bool:
+    """Whether the task has a cancel that no scope has ended. Python 3.10 cannot tell."""
+    count_cancels = getattr(task, "cancelling", None)
+    return count_cancels is not None and count_cancels() > 0
+
+
 async def let_cancels_arrive() -> None:
     for _ in range(LOOP_ROUNDS):
         await asyncio.sleep(0)
