@@ -5,12 +5,19 @@ import type { Action, Scenario } from "./scenario.ts";
 
 const HOUR_MS = 3_600_000;
 const ORDERED = { ordered: true };
+const UNREAD = "has returned without reading job";
 const TURNS = [..."abcdefgh"];
 const CHARGE: Action = { do: "step", name: "charge" };
 const NIGHT: Action = { do: "sleep", name: "night", ms: HOUR_MS };
 
 function next(name: string, ms: number | string = 0): Extract<Action, { do: "next" }> {
   return { do: "next", name, ms };
+}
+
+/** The first delivery performs `before`, and snoozes. All others perform `after`. */
+function deployment(before: readonly Action[], after: readonly Action[]): Action {
+  const inOrder = (body: readonly Action[]): Action => ({ do: "catch and rethrow", body });
+  return { do: "change", before: inOrder([...before, { do: "snooze once" }]), after: inOrder(after) };
 }
 
 /** The job must die of this mistake in its first delivery, and its message must run by itself. */
@@ -96,7 +103,7 @@ const TAKING: readonly Scenario[] = [
     name: "a job does not succeed with a taken message that no delivery is known to have read",
     messages: ["a"],
     handler: [CHARGE, { do: "change", before: next("first"), after: { do: "note", text: "changed" } }, { do: "snooze once" }],
-    expected: { job: "dead", deliveries: 2, notes: "took a, changed", error: "has returned without reading job" },
+    expected: { job: "dead", deliveries: 2, notes: "took a, changed", error: UNREAD },
   },
   {
     name: "a deployment may remove a next whose message has been read",
@@ -159,6 +166,54 @@ const TAKING: readonly Scenario[] = [
   },
 ];
 
+const SHIP: Action = { do: "step", name: "ship" };
+const DEBOUNCE = [next("first"), next("second"), next("third")];
+
+const SKIPPED: readonly Scenario[] = [
+  {
+    name: "a handler that uses no step does not succeed with an unread message",
+    messages: ["a"],
+    handler: [deployment([next("first")], [])],
+    expected: { job: "dead", deliveries: 2, error: UNREAD },
+  },
+  {
+    name: "a handler that uses no step succeeds if a step has followed its messages",
+    messages: ["a", "b"],
+    handler: [deployment([...DEBOUNCE, CHARGE], [])],
+    expected: { job: "succeeded", deliveries: 2, reported: "" },
+  },
+  {
+    name: "a skipped message is not handled if only waits have followed it",
+    messages: ["a", "b"],
+    handler: [CHARGE, deployment(DEBOUNCE, [])],
+    expected: { job: "dead", deliveries: 2, error: "branches on the time" },
+  },
+  {
+    name: "a skipped message is not handled by the steps that run without it",
+    messages: ["a", "b"],
+    handler: [deployment(DEBOUNCE, [CHARGE, SHIP])],
+    expected: { job: "dead", deliveries: 2, error: UNREAD },
+  },
+  {
+    name: "skipped messages that only waits have followed go to renamed calls, in order",
+    messages: ["a", "b"],
+    handler: [deployment(DEBOUNCE, [next("new first"), next("new second"), CHARGE])],
+    expected: { job: "succeeded", deliveries: 2, notes: "took a, took b, timeout, took a, took b" },
+  },
+  {
+    name: "skipped messages keep their order behind an added next",
+    messages: ["a", "b"],
+    handler: [deployment([next("first"), next("second")], [next("added"), next("first"), next("second")])],
+    expected: { job: "succeeded", deliveries: 2, notes: "took a, took b, took a, took b, timeout" },
+  },
+  {
+    name: "a message that goes to a renamed next is not answered by the stored step of an earlier one",
+    messages: ["a", "b"],
+    handler: [deployment([next("first"), CHARGE, next("second")], [next("renamed"), CHARGE])],
+    expected: { job: "dead", deliveries: 2, effects: 1, error: "was stored before job" },
+  },
+];
+
 const MISTAKES: readonly Scenario[] = [
   ...(["step", "sleep", "timer", "nothing"] as const).map((beside) =>
     mistake(`one that is left open beside ${beside} takes nothing`, [{ do: "misuse next", beside }], "await next at once and alone"),
@@ -188,7 +243,7 @@ const MISTAKES: readonly Scenario[] = [
   },
 ];
 
-export const MESSAGE_SCENARIOS: readonly Scenario[] = [...TAKING, ...MISTAKES].map((scenario) => ({
+export const MESSAGE_SCENARIOS: readonly Scenario[] = [...TAKING, ...SKIPPED, ...MISTAKES].map((scenario) => ({
   settings: ORDERED,
   ...scenario,
   name: `next: ${scenario.name}`,

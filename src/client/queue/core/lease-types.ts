@@ -49,6 +49,8 @@ export interface ReceiveRequest extends SettleRequest {
   /** The most jobs that have failed before. */
   readonly retriesMax?: number;
   readonly results?: readonly CarriedResult[];
+  /** By default `STEPS_VERSION`. */
+  readonly stepsVersion?: number;
 }
 
 export interface Received {

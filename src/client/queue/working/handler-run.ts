@@ -5,6 +5,7 @@
  * stops waiting for the handler, whose open operations never settle, and the reason for the halt decides the outcome. Nothing may then
  * refer to the handler, so that it is collected.
  */
+import { mayHaveTakenMessages } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorText } from "../core/error-text.ts";
 import { isFatal } from "../core/fatal-errors.ts";
@@ -87,6 +88,13 @@ export class HandlerRun implements TraceSource {
     // that has lost a `Promise.race`.
     const wasLeft = delivery.state === "halted";
     delivery.moveTo("draining");
+    if (!wasLeft && failure === null && this.#steps?.isLoaded !== true && mayHaveTakenMessages(delivery.job)) {
+      try {
+        await this.openSteps().load();
+      } catch (reason) {
+        failure = { reason };
+      }
+    }
     const steps = this.#steps;
     if (wasLeft) this.deps.leftHandlers.noteLeft();
     if (failure === null && (steps?.stepErrors.length ?? 0) === 0) this.deps.leftHandlers.noteProgress();
@@ -94,7 +102,9 @@ export class HandlerRun implements TraceSource {
       if (!wasLeft && failure !== null) steps.noteHandlerThrew(failure.reason);
       const draining = steps.drain(wasLeft ? "left" : failure === null ? "returned" : "threw");
       if (!wasLeft && failure === null && steps.hasThrownStepError) failure = await steps.findUnhandledFailure();
-      if (!wasLeft && failure === null && delivery.abortReason === null && steps.haveRunningStepsLostRaces) onEarlyResult(result);
+      // A stored result would make the job succeed in spite of a mistake, such as an unread message.
+      const maySucceed = !wasLeft && failure === null && !(delivery.halt?.reason instanceof PermanentError);
+      if (maySucceed && delivery.abortReason === null && steps.haveRunningStepsLostRaces) onEarlyResult(result);
       await draining;
     }
 

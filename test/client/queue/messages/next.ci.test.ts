@@ -367,6 +367,38 @@ describe("after a deployment", () => {
     expect(await first.result()).toEqual(["one", "two"]);
   });
 
+  test("a conversation whose next is renamed dies before it skips a message, and goes on with the old name", async () => {
+    const { queue, jobs } = await queueWith(["a", "b"]);
+    const replies = [];
+    const chatWith = (name) => async (job) => {
+      for (let turn = 0, text = job.json(); ; turn++) {
+        await job.step(`reply ${turn}`, () => replies.push(text));
+        if (text === "e") return;
+        text = await job.next(`${name} ${turn}`, HOUR_MS);
+      }
+    };
+    const plain = client().queue(queue.name);
+    await plain.work(chatWith("old"), { untilIdle: true, sleepAfterMs: 0 });
+    await untilAsleep(jobs[0], "old 1");
+    await queue.send("c", KEY);
+    const stopping = new AbortController();
+    await plain.work(chatWith("new"), { signal: stopping.signal, onError: (error) => error instanceof JobWarning || stopping.abort() });
+    expect(await deadErrors(queue)).toEqual([expect.stringContaining('"reply 1" was stored before job')]);
+    await jobs[0].redrive();
+    for (const body of ["d", "e"]) await queue.send(body, KEY);
+    await plain.work(chatWith("old"), QUIETLY);
+    expect(replies).toEqual([..."abcde"]);
+  });
+
+  test("a plain receive does not get the job", async () => {
+    const { queue, first } = await asleepInOldNext();
+    await queue.send("one", KEY);
+    await eventually(async () => {
+      expect(await queue.receive()).toEqual([]);
+      return (await first.describe()).error?.includes("cannot replay its waits for messages");
+    });
+  });
+
   test("a next still gets its message behind an added race", async () => {
     const { queue, first } = await asleepInOldNext();
     const handler = async (job) => {

@@ -428,6 +428,25 @@ const MISTAKES: readonly BatchScenario[] = [
       await assertDead(stage, { late: /after the handler had ended/ });
     },
   },
+  {
+    name: "a job that has used next is left to another worker",
+    settings: { ordered: true },
+    async direct(stage) {
+      await stage.send({ taker: "nothing" }, { key: "customer" });
+      await stage.queue.work((job) => job.next("message", HOUR_MS), { untilIdle: true, sleepAfterMs: 0 });
+      await stage.send({ message: "nothing" }, { key: "customer" });
+      const working = stage.work({ untilEmpty: false });
+      const taker = stage.job("taker");
+      let status = await taker.describe();
+      while (status.state !== "done" && !status.error) {
+        await Bun.sleep(20);
+        status = await taker.describe();
+      }
+      stage.stop();
+      assert.equal((await working).notes, "");
+      assert.match(status.error ?? "", /cannot replay its waits for messages/);
+    },
+  },
 ];
 
 export const BATCH_SCENARIOS: readonly BatchScenario[] = [...GATHERING, ...OUTCOMES, ...MISTAKES].map((scenario) => ({

@@ -279,6 +279,8 @@ class Handling:
     def _with_steps(self, get_result: Callable[[], object]) -> object:
         try:
             result = get_result()
+            if self._lease.may_have_messages:
+                self._open_steps(threading.current_thread()).load()
             if self._steps is not None:
                 self._steps.note_return()
             self._store_result_before_losers_end(result)

@@ -47,6 +47,8 @@ class Lease:
         self.delivered_steps: Document | None = message.get("steps")
         #: Whether the server has said that the job has steps, and has been delivered before.
         self.takes_replayed: bool = message.get("takesReplayed", False)
+        #: Whether the server has said that the job's steps may have messages that it has taken.
+        self.may_have_messages: bool = message.get("mayHaveMessages", False)
         #: `writing` lasts from the end of the handler until its output is stored, and `settling` until the queue has the outcome.
         self.phase: Literal["running", "writing", "settling"] = "running"
         #: Whether the server has said that the lease is over.

@@ -115,6 +115,28 @@ export class StepRecords {
     return this.#seenMarks.has(resultIndex + 1);
   }
 
+  /**
+   * Returns the indexes of the results that have led to a step's value or a call, directly or through waits and failed steps. A record's
+   * position does not tell that, because a delivery that has skipped a result stores its steps behind it too.
+   */
+  findResultsActedOn(): Set<number> {
+    const indexes = new Set<number>();
+    for (const operation of this.#operations.toReversed()) {
+      const { type, name, seen, failure } = operation;
+      const isWait = KINDS[type] === "start";
+      const end = isWait ? this.find("end", name) : operation;
+      const hasEffect = !isWait && failure === undefined;
+      const leadsToEffect = end !== undefined && indexes.has(resultOf(operation, end).resultIndex);
+      if (seen !== undefined && (hasEffect || leadsToEffect)) indexes.add(seen - 1);
+    }
+    return indexes;
+  }
+
+  /** The signals with the bodies of all jobs that this one has taken. */
+  get messages(): KnownStep[] {
+    return [...this.#nextNamesByRef.values()].flatMap((name) => this.find("end", name) ?? []);
+  }
+
   /** Returns the `Operation.neededAt` that the step's latest retry has stored, or 0. */
   neededAtOf(name: string): number {
     return this.#neededAtByName.get(name) ?? 0;

@@ -7,7 +7,7 @@
  * behind the taker. The worker may check the body first, and then takes that job (`takes.ts`) or declines it.
  *
  * That costs a request and a write more than a signal does. So a worker that checks no body says `takesAny`, and its message is then taken
- * without an offer: when it arrives during the taker's lease, or in the write that grants the next one.
+ * without an offer: when it arrives during the lease in which the wait began, or in the write that grants the next one.
  *
  * Invariants:
  * - A job is taken only while a worker has the taker, or is about to get it. Until then it can be cancelled, and outlasts its taker.
@@ -164,6 +164,8 @@ export class Offers implements Messages {
     const { state, clock } = this.context;
     if (state.entries.takers.count === 0 || stepsVersion < STEPS_VERSION) return null;
     const takes = reserved.flatMap((entry) => this.takeWithoutOffer(entry) ?? []);
+    // The new handler may never reach the wait. A message that was taken after its last read of the steps would then be lost.
+    for (const entry of reserved) this.#takingAny.delete(entry);
     return takes.length === 0 ? null : Promise.race([Promise.allSettled(takes), new Promise<void>((resolve) => clock.soon(resolve))]);
   }
 

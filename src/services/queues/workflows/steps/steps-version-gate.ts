@@ -26,7 +26,7 @@ const WAITS_FOR_WORKER = "the job waits for a newer worker";
 
 /** Returns the version that a receiver needs for these steps, and what a lower one cannot replay. Returns null if any will do. */
 function requirementOf({ waits, limitedCount }: StepSummary): { readonly version: number; readonly subject: string } | null {
-  if (waits.hasWaitedForNext) return { version: 3, subject: "its waits for messages" };
+  if (waits.hasWaitedForNext) return { version: 3, subject: "its waits for messages, as in a batch or a plain receive" };
   if (limitedCount > VERSION_2_RECORDS_MAX) return { version: 3, subject: `more than ${VERSION_2_RECORDS_MAX} records` };
   return waits.failures.hasAny ? { version: 2, subject: "its failed steps" } : null;
 }

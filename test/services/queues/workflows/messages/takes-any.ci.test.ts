@@ -88,6 +88,16 @@ test("the message of a sleeping job is not taken until a worker that can replay 
   expect(await queue.refsReceived()).toEqual([ref]);
 });
 
+test("a message that comes during a later lease is only offered, because that handler may not reach the wait", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, taker } = await waitingJob(cluster);
+  const [job] = await queue.receive({ release: [taker.job.receipt] });
+  expect(job.mayHaveMessages).toBe(true);
+  const ref = await queue.message(1);
+  await queue.pause();
+  expect(await queue.fates(ref)).toEqual(["ready"]);
+});
+
 test("a job that is no message is left alone, and a restart falls back to an offer", async () => {
   await using cluster = new PayloadCluster();
   const { queue: first, taker } = await waitingJob(cluster);

@@ -26,6 +26,8 @@ RETRIES_PER_RECEIVE = 1
 
 
 class BatchWorker(Worker):
+    _runs_steps = False
+
     def __init__(self, transport: Transport, settings: BatchSettings, loop: asyncio.AbstractEventLoop | None) -> None:
         super().__init__(transport, settings, loop)
         self._handler = settings.batch_handler

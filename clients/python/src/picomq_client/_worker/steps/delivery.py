@@ -244,6 +244,13 @@ class Delivery:
         with self._state.changed:
             return self._state.replay.is_replaying()
 
+    def load(self) -> None:
+        """Reads the records for a handler that has returned without doing so. Otherwise `drain` would know of no unread messages."""
+        state = self._state
+        with state.changed:
+            if state.halt is None:
+                state.log.load()
+
     def note_return(self) -> None:
         state = self._state
         with state.changed:
@@ -311,6 +318,9 @@ class Delivery:
         with state.changed:
             running = state.calls.that_are("running")
             if state.handler_state != "running" or state.left_to_worker or not running or not all(step.is_overtaken for step in running):
+                return False
+            # A stored result would make the job succeed in spite of that message.
+            if state.unread_messages.oldest() is not None:
                 return False
             state.handler_state = "draining"
             return True

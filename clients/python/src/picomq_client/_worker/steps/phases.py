@@ -34,7 +34,9 @@ def look_up(state: DeliveryState, call: Call, is_confirmed: bool = False) -> Non
     responded_at = state.log.responded_at
     start = state.records.outcome_of(call.name) if call.type == "step" else state.records.find("start", call.name)
     end = start if call.type == "step" else state.records.find("end", call.name)
-    if start is not None and end is not None:
+    if call.type == "step" and (mistake := state.unread_messages.mistake_in_stored_result(call, start)) is not None:
+        state.refuse(call, mistake)
+    elif start is not None and end is not None:
         _hold(state, call, start, end)
     # A cancelled call of the same name may have left a write.
     elif responded_at is None or call.name in state.log.writes:
@@ -244,7 +246,7 @@ def _look_up_children(state: DeliveryState, call: ChildCall, is_confirmed: bool)
         state.calls.move(call, "calling")
     elif responded_at is None or call.name in state.log.writes:
         _read_for(state, call)
-    elif (mistake := state.children.mistake_in_list(call)) is not None:
+    elif (mistake := state.unread_messages.mistake_in_stored_result(call, start) or state.children.mistake_in_list(call)) is not None:
         state.refuse(call, mistake)
     elif start is not None and place is not None and (is_empty or state.has_news_for(call)):
         _hold_unless_redriven(state, call, start, place)

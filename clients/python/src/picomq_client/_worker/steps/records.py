@@ -168,6 +168,24 @@ class Records:
         """Whether any delivery has made a call right after getting the result at this place."""
         return place + 1 in self._seen_marks
 
+    def find_places_acted_on(self) -> set[int]:
+        """Returns the places of the results that have led to a step's value or a call of children, directly or through waits and failures.
+
+        A record's position does not tell that, because a delivery that has skipped a result stores its steps behind it too.
+        """
+        starts = [record for (kind, name), record in self._first.items() if kind != "end" and not _continues_call(kind, name)]
+        places: set[int] = set()
+        for start in sorted([*starts, *self.failures()], key=lambda record: -record["index"]):
+            end = self.find("end", start["name"]) if KINDS.get(start["type"]) == "start" else start
+            leads_to_effect = end is not None and max(start["index"], end["index"]) in places
+            if "seen" in start and (start["type"] in ("step", "call") or leads_to_effect):
+                places.add(start["seen"] - 1)
+        return places
+
+    def messages(self) -> list[Document]:
+        """Returns the signals with the bodies of all jobs that this one has taken."""
+        return [self._first["end", name] for name in self._next_names_by_ref.values()]
+
     def may_depend_on(self, name: str) -> bool:
         """Whether a record may depend on the result of this call of children."""
         return any(self.dependents_of(name))
@@ -190,3 +208,7 @@ class Records:
     def has_unmarked_after(self, index: int) -> bool:
         """Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record."""
         return self._last_unmarked_index > index
+
+
+def _continues_call(kind: Kind, name: str) -> bool:
+    return kind == "call" and WITH_SUFFIX.fullmatch(name) is not None

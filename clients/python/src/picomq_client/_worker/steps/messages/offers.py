@@ -47,10 +47,8 @@ def show_or_park(state: DeliveryState, call: NextCall, deadline: float) -> None:
         call.parked_until = max(deadline, call.may_time_out_at)
         state.calls.move(call, "parked")
     # A stream of messages could keep a stopping worker from ending. It still takes one, so that every delivery gets further.
-    elif state.has_taken_message and state.deps.routes.retries.stopped_at is not None:
-        state.refuse(call, Snooze(0))
     # It could also keep the slot from other jobs, so the queue chooses again.
-    elif offer.others_are_ready:
+    elif (state.has_taken_message and state.deps.routes.retries.stopped_at is not None) or offer.others_are_ready:
         state.refuse(call, Snooze(0))
     else:
         state.calls.move(call, "calling")
