@@ -83,15 +83,7 @@ const TAKING: readonly Scenario[] = [
   ...(["sleep", "wait", "call"] as const).map((loser) => ({
     name: `it may follow a race whose ${loser} has lost and is still open, also in a replay`,
     messages: ["a"],
-    // The worker ends only after the child, which runs once its delay is over.
-    handler: [
-      {
-        do: "leave a loser",
-        loser,
-        ms: loser === "call" ? 5000 : HOUR_MS,
-        sequel: [next("first", HOUR_MS), CHARGE, { do: "snooze once" }],
-      },
-    ] as const,
+    handler: [{ do: "leave a loser", loser, ms: HOUR_MS, sequel: [next("first", HOUR_MS), CHARGE, { do: "snooze once" }] }] as const,
     expected: { job: "succeeded", notes: "took a, took a" },
   })),
   {

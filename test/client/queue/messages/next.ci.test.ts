@@ -190,7 +190,7 @@ describe("a next that is not awaited alone", () => {
       "is passed to another promise",
     ],
     ["with only a catch", (job) => void job.next("m", HOUR_MS).catch(() => {}), "is still open at the handler's return"],
-    ["beside other work", (job) => job.next("m", HOUR_MS) && timer(), "is not awaited"],
+    ["beside other work", (job) => job.next("m", HOUR_MS) && new Promise(() => {}), "is not awaited"],
     ["in a forgotten function", (job) => void inFunction(job), "is still open at the handler's return"],
     ["beside another next", (job) => Promise.all([inFunction(job), job.next("n", 0)]), 'is still open at the start of "n (next)"'],
     ["together with a wait", (job) => Promise.race([job.waitFor("approval", HOUR_MS), inFunction(job)]), 'starts while "approval" is open'],
