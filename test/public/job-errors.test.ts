@@ -1,11 +1,11 @@
 /** How the dashboard shortens, groups and splits the errors of jobs. */
 import { expect, test } from "bun:test";
-import { takenMessagesNote } from "../../src/wire/taken-messages.ts";
 import { join } from "node:path";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
 import { errorReport } from "../../src/client/queue/core/error-text.ts";
 import { describeFinalFailure } from "../../src/client/queue/core/step-error.ts";
+import { takenMessagesNote } from "../../src/wire/taken-messages.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue/errors", path));
 const { summarizeError, takenMessagesNoteOf } = await load("summary.js");

@@ -33,21 +33,24 @@ test.each([
   ["is waiting", (queue) => queue.send({ id: "order" }), 409],
   ["is running", (queue) => queue.start({ id: "order" }), 409],
   ["has succeeded", (queue) => succeed(queue, "order"), 200],
-])("a letter stays dead if the newer job %s, also after a restart, and a retry by reference needs that to have ended", async (_, sendNewer, retryStatus) => {
-  using scene = await start();
-  const { node, queue } = scene;
-  const refs = [await dead(queue), await dead(queue, "order"), await dead(queue, "other")];
-  await node.jump(WINDOW_MS);
-  await sendNewer(queue);
-  await node.jump(WINDOW_MS);
-  node.crash();
-  await node.start();
-  expect(await queue.call("POST", "/abandoned", { refs })).toEqual({ refs: [refs[1]] });
-  expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 2, skipped: 1 });
-  expect(await Promise.all(refs.map((ref) => fateOf(queue, ref)))).toEqual(["ready", "dead", "ready"]);
-  const { status } = await node.request("POST", `/_sys/queues/jobs/messages/${refs[1]}/retry`);
-  expect([status, (await refsReceived(queue)).includes(refs[1])]).toEqual([retryStatus, retryStatus === 200]);
-});
+])(
+  "a letter stays dead if the newer job %s, also after a restart, and a retry by reference needs that to have ended",
+  async (_, sendNewer, retryStatus) => {
+    using scene = await start();
+    const { node, queue } = scene;
+    const refs = [await dead(queue), await dead(queue, "order"), await dead(queue, "other")];
+    await node.jump(WINDOW_MS);
+    await sendNewer(queue);
+    await node.jump(WINDOW_MS);
+    node.crash();
+    await node.start();
+    expect(await queue.call("POST", "/abandoned", { refs })).toEqual({ refs: [refs[1]] });
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 2, skipped: 1 });
+    expect(await Promise.all(refs.map((ref) => fateOf(queue, ref)))).toEqual(["ready", "dead", "ready"]);
+    const { status } = await node.request("POST", `/_sys/queues/jobs/messages/${refs[1]}/retry`);
+    expect([status, (await refsReceived(queue)).includes(refs[1])]).toEqual([retryStatus, retryStatus === 200]);
+  },
+);
 
 test("of two letters with one id, only the newer is redriven", async () => {
   using scene = await start();
