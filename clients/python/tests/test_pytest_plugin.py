@@ -108,7 +108,7 @@ def test_the_tests_of_the_guide_pass_and_leave_no_node(project, postgres, monkey
     (project / "settings.py").write_text(DJANGO_SETTINGS)
     (project / "conftest.py").write_text(DJANGO_CONFTEST)
     (project / "test_advice.py").write_text(ADVICE_TESTS)
-    assert " 9 passed in " in run_pytest(project, "--ds=settings")
+    assert " 10 passed in " in run_pytest(project, "--ds=settings")
     assert not list(project.glob("pico-testing-*"))
 
 
