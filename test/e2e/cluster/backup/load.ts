@@ -100,7 +100,7 @@ export class BackupLoad {
     ledgers.push(offsets[`/${LEDGERS[0]}`]?.position ?? 0);
     await lengthOf("/payloads", before.payloads);
 
-    await Promise.all(upTo(this.counts.jobs).map((number) => this.#sendJob(number)));
+    await Promise.all(upTo(this.counts.jobs).map((number) => this.#sendUnlessDead(number)));
     await Promise.all([this.#work({ untilEmpty: true }), this.#consume({ live: "off" })]);
     await client.stream(CHAIN[0]).append(`${chain[0]}`);
     const { location } = await client.stream(CHAIN[0]).flushFiles();
@@ -130,6 +130,13 @@ export class BackupLoad {
 
   #sendJob(number: number): Promise<unknown> {
     return this.client.queue<number>("jobs").send(number, { id: `job-${number}` });
+  }
+
+  /** A death frees the id, so the repeat of a dead job would run. */
+  async #sendUnlessDead(number: number): Promise<void> {
+    const job = this.client.queue("jobs").job({ id: `job-${number}` });
+    const status = await job.describe().catch((error) => (error.code === "not_found" ? null : Promise.reject(error)));
+    if (status?.state !== "dead") await this.#sendJob(number);
   }
 
   #work(options: { signal: AbortSignal } | { untilEmpty: true }): Promise<void> {
