@@ -78,7 +78,7 @@ test("after a backup and a restore, a job has its steps, sleeps again and takes 
   expect(await order.readSteps(receipt)).toMatchObject(RECORDS.slice(0, 2));
   await order.snooze(receipt);
   expect(await order.receive()).toBeUndefined();
-  expect(await order.approve()).toBe(true);
+  expect(await order.approve()).toEqual({ accepted: true });
   expect(await order.readSteps(await order.receive())).toMatchObject(RECORDS);
 });
 
@@ -87,7 +87,7 @@ test.each(["a backup and a restore", "--accept-missing"])("a job gets a signal w
   const cluster = world.cluster("original");
   const before = await Order.start(cluster);
   const { durableNumber } = cluster.nodes.get(1).engine;
-  expect(await before.approve()).toBe(true);
+  expect(await before.approve()).toEqual({ accepted: true });
   // Heartbeats report how far each WAL is durable.
   await world.clock.advance(1500);
 
