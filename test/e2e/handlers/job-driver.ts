@@ -85,7 +85,8 @@ export class JobDriver {
     const hasEnded = ofType(deliveries.at(-1) ?? [], "end").length > 0;
     if (!hasEnded && !this.#isRejected && this.#silentLookups < STUCK_LOOKUPS) return;
     const status = await this.#job.describe();
-    if (status.state === "dead" && status.error !== REJECTION) {
+    // A later line says how many messages the job has taken.
+    if (status.state === "dead" && status.error.split("\n")[0] !== REJECTION) {
       return this.history.case.mayDie ? this.#redrive(status) : this.#giveUp(9, `the job is dead: ${status.error}`);
     }
     if (status.state === "dead") {
