@@ -154,7 +154,7 @@ test("the placeholder for a reference that a sender could not learn says that th
   const { queue } = await create(cluster);
   const ref = formatRef(refPrefixOf("jobs"), UNKNOWN_ORIGIN);
   for (const call of ["describe", "cancel", "result"] as const) {
-    await expect(queue.job(ref)[call]()).rejects.toThrow(/the job was stored, but the response to its send was lost.*same id/);
+    await expect(queue.job(ref)[call]()).rejects.toThrow(/the job was stored, but the response to its send was lost.*look it up by that/);
   }
 });
 
