@@ -118,7 +118,7 @@ export function parseAppendResponse(form: AppendForm, response: HttpResponse | n
 
 /** Whether the request should be retried: the error is transient, or the node reports an unknown outcome. */
 export function isRetryable(protocol: Protocol, { status, headers, body }: HttpResponse): boolean {
-  if (status === 503) return headers.has("retry-after");
+  if (status === 503 || status === 504) return headers.has("retry-after");
   return status === 500 && (protocol !== "pico" || /"(unknown_outcome|durability)"/.test(body.toString()));
 }
 
