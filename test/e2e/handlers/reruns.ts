@@ -53,7 +53,7 @@ export async function rerunAsPlanned(job: PicoJob, dead: History, { from, value,
   }
 }
 
-/** Every rerun keeps the timeout of such a `next`, so that it is no failure which the rerun could forget. */
+/** Every rerun keeps the timeout of such a `next`, so it is not a failure that the rerun could forget. */
 function hasTimeoutBeforeMessage(records): boolean {
   const lastMessageAt = records.findLastIndex(({ took }) => took !== undefined);
   return records.some(({ type, name }, at) => type === "elapsed" && name.endsWith(NEXT_SUFFIX) && at < lastMessageAt);

@@ -56,7 +56,7 @@ test("a read of a long output ends at its latest checkpoint, and finds the same 
   expect(output.events.filter((event) => "reported" in event)).toHaveLength(9);
 });
 
-test("a checkpoint that is no list of strings is ignored", async () => {
+test("a checkpoint that is not a list of strings is ignored", async () => {
   const { digests } = await readStoredReports(new Output([STARTED, report("a"), { ...STARTED, reported: [1] }]));
   expect(digests).toEqual([digestOf("a")]);
 });

@@ -98,7 +98,7 @@ test("a message that comes during a later lease is only offered, because that ha
   expect(await queue.fates(ref)).toEqual(["ready"]);
 });
 
-test("a job that is no message is left alone, and a restart falls back to an offer", async () => {
+test("a job that is not a message is left alone, and a restart falls back to an offer", async () => {
   await using cluster = new PayloadCluster();
   const { queue: first, taker } = await waitingJob(cluster);
   const blocker = await first.message("not JSON");
