@@ -55,7 +55,7 @@ export class DirectMetadata implements Metadata {
   }
 
   /** Registers `node`; returns its first stream id. */
-  register(node: RegistrationName): number {
+  register(node: RegistrationName, failoverTimeoutMs = 5000): number {
     this.registration = node;
     const outcome = this.#apply({
       type: "register",
@@ -63,7 +63,7 @@ export class DirectMetadata implements Metadata {
       addresses: this.addresses,
       wal: this.walLocation,
       slots: 1,
-      failoverTimeoutMs: 5000,
+      failoverTimeoutMs,
       commandVersion: COMMAND_VERSION,
       replaces: this.view.node(node.nodeId)?.lastEpoch ?? null,
     });

@@ -88,13 +88,13 @@ export class PeerChannel {
     return encodePeerMessage(await handler(request as never, signal, room));
   }
 
-  /** Stops waiting for the reply once none can be expected. */
+  /** Stops waiting for the reply once none can be expected. Any message may be a write. */
   #send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal | undefined): Promise<Uint8Array> {
     const { clock, router, transport, stopping } = this.deps;
     const abort = new AbortController();
     const giveUpAtMs = clock.monotonicMs() + REPLY_WAIT_MS;
     const check = (): void => {
-      if (stopping.aborted || router.isLost(to.node) || clock.monotonicMs() >= giveUpAtMs) abort.abort();
+      if (stopping.aborted || router.isLost(to.node, { hasWrite: true }) || clock.monotonicMs() >= giveUpAtMs) abort.abort();
       else timer = clock.schedule(RECEIVER_CHECK_MS, check);
     };
     let timer: Timer = clock.schedule(RECEIVER_CHECK_MS, check);

@@ -37,6 +37,9 @@ export interface RouteElsewhere {
 export interface Router {
   /** Returns a promise if the request must wait for a transfer or a fresher view. The wait is bounded. It never waits for a failover. */
   route(name: string, listener: ListenerKind): Route | Promise<Route>;
-  /** Whether the registration was fenced or is unresponsive, so that no response can be expected from it. */
-  isLost(node: RegistrationName): boolean;
+  /**
+   * Whether the registration was fenced or is unresponsive, so that no response can be expected from it. A write that is given up has an
+   * unknown outcome, so `hasWrite` allows as much more silence as the node's failover timeout is above the default.
+   */
+  isLost(node: RegistrationName, request?: { readonly hasWrite: boolean }): boolean;
 }

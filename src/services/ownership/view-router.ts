@@ -13,7 +13,7 @@
  */
 
 import type { RegistrationName } from "../../domain/identity/registration.ts";
-import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS } from "../../domain/limits.ts";
+import { DATABASE_CLOCK_JUMP_MS, FAILOVER_TIMEOUT_MS_DEFAULT, OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { isTransferPending } from "../../metadata/apply/ownership.ts";
@@ -76,11 +76,13 @@ export class ViewRouter implements Router {
     return isInUse(name) ? HERE : this.#routeToOwner(entry, listener);
   }
 
-  isLost(node: RegistrationName): boolean {
+  isLost(node: RegistrationName, request?: { readonly hasWrite: boolean }): boolean {
     const registration = this.#deps.metadata.view.registration(node);
     // A node that shut down gracefully finishes its in-flight requests before it closes its connections.
     if (registration?.state === "ended" && registration.fencedNumber === null) return false;
-    return registration?.state !== "live" || this.#isSilent(node);
+    if (registration?.state !== "live") return true;
+    const extraMs = request?.hasWrite === true ? Math.max(0, registration.failoverTimeoutMs - FAILOVER_TIMEOUT_MS_DEFAULT) : 0;
+    return this.#deps.liveness.silentForMs(node) >= OWNER_SILENCE_MS + extraMs;
   }
 
   #isSilent(node: RegistrationName): boolean {

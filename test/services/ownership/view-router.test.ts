@@ -156,6 +156,19 @@ test("clients are sent to an owner whose heartbeat is slightly late, but not to 
   expect(router.isLost(OWNER)).toBe(true);
 });
 
+test("a write waits longer for a silent node whose failover timeout is raised, and a read does not", async () => {
+  const { metadata, routerOf } = await setUp();
+  const patient = { nodeId: 9, nodeEpoch: 1 };
+  metadata.register(patient, 60_000);
+  let silentMs = OWNER_SILENCE_MS;
+  const router = routerOf(OTHER, { silentForMs: () => silentMs });
+  expect(router.isLost(OWNER, { hasWrite: true })).toBe(true);
+  expect(router.isLost(patient, { hasWrite: false })).toBe(true);
+  expect(router.isLost(patient, { hasWrite: true })).toBe(false);
+  silentMs = 57_000;
+  expect(router.isLost(patient, { hasWrite: true })).toBe(true);
+});
+
 test("a stream is unavailable if its owner lacks the protocol's listener or has this node's address", async () => {
   const { metadata, routerOf } = await setUp();
   metadata.addresses = { pico: "http://n1:1", durableStreams: null, admin: null };

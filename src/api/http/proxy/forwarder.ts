@@ -252,11 +252,11 @@ export class RequestForwarder {
     const { clock, router, longPollSeconds } = this.#deps;
     const nowMs = clock.monotonicMs();
     for (const forward of [...this.#forwards]) {
-      const { request, body, node, isRelayed } = forward;
+      const { exchange, request, body, node, isRelayed } = forward;
       const silentSinceMs = nowMs - (isRelayed ? RELAY_SILENCE_MS : FORWARD_SILENCE_MS + longPollSeconds * 1000);
       // The idle timeout deals with a slow client, which may still read what arrived before its owner was lost.
       if (request === null || body?.isBlockedByClient) continue;
-      if (router.isLost(node)) abort(forward, "the node has stopped sending heartbeats");
+      if (router.isLost(node, { hasWrite: !isRead(exchange) })) abort(forward, "the node has stopped sending heartbeats");
       else if (!request.isWaitingForClient && request.lastProgressMs < silentSinceMs) abort(forward, "the connection is silent");
     }
   }

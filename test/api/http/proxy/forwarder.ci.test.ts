@@ -61,7 +61,7 @@ function listen(create: (context: ProtocolContext) => HttpListener, context: Pro
 
 interface EdgeOptions {
   readonly route?: () => Route;
-  readonly isLost?: () => boolean;
+  readonly isLost?: (node: unknown, request?: { hasWrite: boolean }) => boolean;
   readonly service?: StreamService;
   readonly countMax?: number;
   readonly bodies?: RequestBodies;
@@ -680,6 +680,21 @@ test("pending requests fail as soon as the owner is considered lost", async () =
   expect((await read).status).toBe(503);
   expect((await append).status).toBe(500);
   expect(edge.forwarder.count).toBe(0);
+});
+
+test("a write is still answered by an owner that is lost only for reads", async () => {
+  const sockets = [];
+  const raw = startRaw((socket) => void sockets.push(socket));
+  let isSilent = false;
+  const edge = startEdge(createPicoListener, raw.address, { isLost: (_, request) => isSilent && !request?.hasWrite });
+  const append = fetch(`${edge.address}/s`, { method: "POST", body: "x" });
+  await eventually("the append has arrived", async () => raw.heads.length === 1);
+  const read = fetch(`${edge.address}/s?live=long-poll&seq=0`);
+  await eventually("the read has arrived", async () => raw.heads.length === 2);
+  isSilent = true;
+  expect((await read).status).toBe(503);
+  sockets[0].write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok");
+  expect((await append).status).toBe(200);
 });
 
 test("a request is not forwarded if its client disconnected during the owner lookup", async () => {
