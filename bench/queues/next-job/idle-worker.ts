@@ -1,7 +1,7 @@
 /** Counts the connections and the requests of a worker whose queues are all empty. */
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { PicoClient } from "../../../src/client/index.ts";
 import { eventually } from "../../../test/support/eventually.ts";
+import { countConnections } from "../../../test/support/process-connections.ts";
 import { LocalCluster } from "../../lib/local-cluster.ts";
 import type { Job } from "../systems.ts";
 import { countRequests, createQueues, type Settings, sendBacklog } from "./part.ts";
@@ -12,8 +12,6 @@ const START_MS_MAX = 60_000;
 /** The worker's first requests are over by then. */
 const SETTLE_MS = 2000;
 const SAMPLE_MS = 250;
-/** The state of a connection in `/proc/net/tcp`. */
-const ESTABLISHED = "01";
 
 /** The workers have a node each, and run at the same time, since nothing is timed. */
 export async function measureIdle(settings: Settings): Promise<string[][]> {
@@ -41,24 +39,4 @@ async function measureOne({ idleMs, fromSource }: Settings, language: Language, 
   await sendBacklog(client.queue<Job>(queues.at(-1) ?? ""), 1);
   await drained;
   return [language, String(queueCount), String(connectionsMax), String(requestCount)];
-}
-
-function countConnections(pid: number): number {
-  const targets = new Set(readdirSync(`/proc/${pid}/fd`).map((descriptor) => targetOf(`/proc/${pid}/fd/${descriptor}`)));
-  const rows = readFileSync(`/proc/${pid}/net/tcp`, "utf8").trim().split("\n");
-  return rows.filter((row) => {
-    const columns = row.trim().split(/\s+/);
-    const state = columns[3];
-    const inode = columns[9];
-    return state === ESTABLISHED && targets.has(`socket:[${inode}]`);
-  }).length;
-}
-
-/** Returns null if the descriptor has just been closed. */
-function targetOf(path: string): string | null {
-  try {
-    return readlinkSync(path);
-  } catch {
-    return null;
-  }
 }

@@ -5,14 +5,16 @@
 
 import { PicoClient } from "../../../../src/client/index.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { countConnections } from "../../../support/process-connections.ts";
 import { commandVariables } from "../load-balancer/loads/commands.ts";
 import { PythonClient } from "../load-balancer/loads/python-client.ts";
 import type { Traffic } from "../load-balancer/traffic.ts";
 import { PicoCommand } from "../pico-command.ts";
 
 const WAIT_MS_MAX = 120_000;
-/** Long enough for a process to start and send its request, and well short of the 20 s after which an empty wait ends. */
-const START_MS = 5000;
+/** Long enough for a process that has connected to send its request, and well short of the 20 s after which an empty wait ends. */
+const REQUEST_MS = 5000;
+const POLL_MS = 200;
 const NUMBER = 4711;
 
 export class IdleClients {
@@ -33,10 +35,12 @@ export class IdleClients {
 
     await using stack = new AsyncDisposableStack();
     const waiting = new Set<string>();
+    const pids: number[] = [];
     for (const target of ["queue", "stream"] as const) {
       const python = stack.use(await PythonClient.start({ ...entrance, names: { [target]: names[target] } }));
       const who = `Python's client of a ${target}`;
       waiting.add(who);
+      pids.push(python.pid);
       python.onDelivered(target, () => waiting.delete(who));
     }
     for (const words of [
@@ -47,10 +51,13 @@ export class IdleClients {
       stack.defer(() => void command.child.kill("SIGKILL"));
       const who = `pico ${words.join(" ")}`;
       waiting.add(who);
+      pids.push(Number(command.child.pid));
       command.child.stdout?.once("data", () => waiting.delete(who));
     }
 
-    await Bun.sleep(START_MS);
+    // A busy machine can take long to start them, and a client that has never reached its only node cannot know the others.
+    await Promise.all(pids.map((pid) => eventually(`process ${pid} has connected`, () => countConnections(pid) > 0, WAIT_MS_MAX, POLL_MS)));
+    await Bun.sleep(REQUEST_MS);
     await fault();
     const { client } = this.traffic;
     await client.stream(names.stream).producer({ id: prefix }).append(String(NUMBER));

@@ -37,6 +37,10 @@ export class PythonClient implements AsyncDisposable {
     return new PythonClient([...interpreter, join(import.meta.dir, "python_client.py"), JSON.stringify(settings)]);
   }
 
+  get pid(): number {
+    return this.#program.child.pid;
+  }
+
   onDelivered(target: PythonTarget, listener: (number: number, place: string) => void): void {
     this.#listeners.set(target, listener);
   }
