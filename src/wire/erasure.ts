@@ -18,6 +18,8 @@ export type ErasureMilestone = (typeof ERASURE_MILESTONES)[number];
 export interface ErasureStatus {
   /** A later erasure with the same `historyTag` has a higher id, and starts only after this one is gone. */
   readonly id: number;
+  /** Identifies one request among those that overlap. It is absent if the status describes all of them, and from release 0.11.0. */
+  readonly requestId?: number;
   /** Changes when the name is deleted and created again, and with a restore or an accepted loss. Ids under two tags are unrelated. */
   readonly historyTag: string;
   readonly startedAtMs: number;
@@ -32,6 +34,8 @@ export interface ErasureStatus {
   readonly note: string;
   /** The note describes a failure. The stage is tried again until it succeeds. */
   readonly isFailing: boolean;
+  /** The copies that queues have made and that are erased too, such as "2 dead letters". It is complete from `unreadable` on. */
+  readonly reached?: readonly string[];
   /** The places where the records may still be afterwards, each with its remedy. */
   readonly unreached: readonly string[];
 }
