@@ -21,6 +21,7 @@ export function coreSettings(changes: Partial<NodeCoreSettings> = {}): NodeCoreS
     uploadIntervalMs: 0,
     logCacheBytes: MIB,
     blockCacheBytes: MIB,
+    fillsReleasedBuffers: true,
     scrubIntervalMs: 0,
     ...changes,
   };

@@ -87,6 +87,8 @@ const SIZES = {
   sizeCacheBytes: mebibytes(4, 12, 128),
   /** Large reads from the store that are in flight. A read of any size may run alone. */
   largeReadsBytes: mebibytes(8, 24, 128),
+  /** Spare buffers for reads from local files, and for their responses. The ample size holds a response of Kafka's default limit. */
+  bufferPoolBytes: mebibytes(4, 12, 64),
   /** The approximate total of the pages that one listener is sending. Pages shrink as requests are added. */
   pagesBytes: mebibytes(8, 24, 256),
   /** The pages that are being read from data objects, and separately those of whole topics. With ample memory, they are not counted. */

@@ -2,6 +2,8 @@
  * Prefetches the next pages of many streams at once. Streams with neighbouring ids lie next to each other in data objects, so their
  * blocks are found in the indexes first, and then loaded with a few large, concurrent requests.
  *
+ * The readers have loans, so a plan leaves out the blocks that they will read into pooled memory.
+ *
  * A plan is a guess. Neither a wrong one nor an error changes a page.
  */
 import { PrunedMap } from "../../lib/collections/pruned-map.ts";
@@ -73,7 +75,7 @@ export class ReadPlanner {
       // The read itself reports an error.
       for (const blocks of await Promise.all(group.map((read) => this.#find(read).catch((): Blocks => new Map())))) {
         if (totalBytes >= bytesMax) break;
-        const size = addBlocks(plan, blocks);
+        const size = this.#addBlocks(plan, blocks);
         sizes.push(size);
         totalBytes += size;
       }
@@ -100,16 +102,17 @@ export class ReadPlanner {
     this.#pages.set(`${streamId}:${from}`, [...blocks.keys()]);
     return blocks;
   }
-}
 
-/** Adds the blocks by their positions, and returns the size of those that are new. */
-function addBlocks(plan: Map<ObjectEntry, Map<number, IndexEntry>>, blocks: Blocks): number {
-  let bytes = 0;
-  for (const [object, entries] of blocks) {
-    const planned = plan.get(object) ?? new Map<number, IndexEntry>();
-    plan.set(object, planned);
-    bytes += lengthOf(entries.filter(({ position }) => !planned.has(position)));
-    for (const entry of entries) planned.set(entry.position, entry);
+  /** Adds the blocks by their positions, and returns the size of those that are new. */
+  #addBlocks(plan: Map<ObjectEntry, Map<number, IndexEntry>>, blocks: Blocks): number {
+    let bytes = 0;
+    for (const [object, entries] of blocks) {
+      const planned = plan.get(object) ?? new Map<number, IndexEntry>();
+      plan.set(object, planned);
+      bytes += lengthOf(entries.filter(({ position }) => !planned.has(position)));
+      if (this.deps.objects.isPoolable(entries)) continue;
+      for (const entry of entries) planned.set(entry.position, entry);
+    }
+    return bytes;
   }
-  return bytes;
 }

@@ -123,7 +123,7 @@ export class KafkaScenario {
   #fetchedOf({ slices, next }: ReadPage): ReadRecord[] {
     const { trace } = this.deps.stage.world;
     for (const { batch } of slices) if (batch.wrapped !== null) trace.count(`kafka batch wrapped, ${compressionOf(batch)}`);
-    const fetched = encodeFetchPage({ slices, next }, Number.POSITIVE_INFINITY).batches.flatMap(readFetchedRecords);
+    const fetched = encodeFetchPage({ slices, next }, Number.POSITIVE_INFINITY).chunks.flatMap(readFetchedRecords);
     return fetched.map(({ offset, timestampMs, body }) => ({ offset, createTimeMs: timestampMs, label: labelOf(body) }));
   }
 

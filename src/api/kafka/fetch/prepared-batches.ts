@@ -30,7 +30,7 @@ export class PreparedBatches<Batches> {
     if (this.#entries.has(key) || this.#bytes + bytes > this.bytesMax) return;
     const batch = encode();
     // The bytes stay counted for as long as they are being read.
-    const expiry = this.clock.schedule(PREPARED_MS_MAX, () => void batch.then(() => this.remove(streamId, offset)));
+    const expiry = this.clock.schedule(PREPARED_MS_MAX, () => void batch.then(() => this.remove(streamId, offset, batch)));
     this.#bytes += bytes;
     this.#entries.set(key, { batch, bytes, expiry });
   }
@@ -39,13 +39,15 @@ export class PreparedBatches<Batches> {
     return this.#entries.get(keyOf(streamId, offset))?.batch;
   }
 
-  remove(streamId: number, offset: number): void {
+  /** Removes what `find` has returned. Several consumers may have awaited it, and only one of them gets true. */
+  remove(streamId: number, offset: number, found: Promise<Batches | null>): boolean {
     const key = keyOf(streamId, offset);
     const entry = this.#entries.get(key);
-    if (entry === undefined) return;
+    if (entry?.batch !== found) return false;
     entry.expiry.cancel();
     this.#bytes -= entry.bytes;
     this.#entries.delete(key);
+    return true;
   }
 }
 

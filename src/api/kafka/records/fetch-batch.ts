@@ -24,6 +24,7 @@ import {
 import type { PageSlice } from "../../../engine/read/page-builder.ts";
 import { REFERENCE_MARK, type RecordCursor, readU32, readU64 } from "../../../engine/records/record-batch-view.ts";
 import { assert } from "../../../lib/assert.ts";
+import type { Loan } from "../../../lib/buffer-pool.ts";
 import { ByteReader, EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { crc32c } from "../../../lib/encoding/crc32c.ts";
 
@@ -36,6 +37,8 @@ export interface FetchBatchOptions {
   readonly endOffset?: number | undefined;
   /** Sets the timestamp type `LogAppendTime`, with which consumers give every record the highest timestamp. @default false */
   readonly isAppendTime?: boolean;
+  /** Provides the memory of the batch. @default it is new */
+  readonly loan?: Loan | undefined;
 }
 
 /** Offsets within a batch are 32-bit deltas. */
@@ -50,7 +53,7 @@ const SHORT_COPY_BYTES = 48;
  */
 export function encodeFetchBatch(
   slices: readonly PageSlice[],
-  { leaderEpoch = -1, bytesMax = Infinity, endOffset, isAppendTime = false }: FetchBatchOptions = {},
+  { leaderEpoch = -1, bytesMax = Infinity, endOffset, isAppendTime = false, loan }: FetchBatchOptions = {},
 ): Uint8Array {
   const [first] = slices;
   if (first === undefined) return EMPTY_BYTES;
@@ -65,7 +68,7 @@ export function encodeFetchBatch(
     end = part.next;
     break;
   }
-  encoder.startWriting();
+  encoder.startWriting(loan);
   for (const part of parts) encoder.write(part);
   return encoder.finish(end, leaderEpoch, isAppendTime ? APPEND_TIME_FLAG : 0);
 }
@@ -148,9 +151,9 @@ class BatchEncoder {
     this.#maxTimestampMs = NO_TIMESTAMP;
   }
 
-  startWriting(): void {
+  startWriting(loan?: Loan): void {
     this.#index = 0;
-    this.#out = Bun.allocUnsafe(this.#size);
+    this.#out = loan?.take(this.#size) ?? Bun.allocUnsafe(this.#size);
   }
 
   /**

@@ -110,7 +110,7 @@ test("records that an upload has stored in one batch are fetched by their append
   const appends = [10, 10, 20, 30, 30].map((timestampMs, offset) => batchOf(offset, timestampMs, [textRecord("x")]));
   const out = new ByteWriter(1024);
   mergeRecordBatches(out, appends);
-  const { batches, next } = encodeFetchPage(
+  const { chunks: batches, next } = encodeFetchPage(
     { slices: [{ batch: new RecordBatchView(out.copy(), 0), from: 1, to: 5 }], next: 5 },
     MIB,
     true,

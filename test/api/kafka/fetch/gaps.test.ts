@@ -76,12 +76,12 @@ function sliceAt(from: number) {
 }
 
 test("a page ends before a record that is too far away for an offset delta", () => {
-  const { batches, next } = encodeFetchPage({ slices: [0, 2 ** 31 - 1, 2 ** 31 + 5].map(sliceAt), next: 2 ** 32 }, 1000);
+  const { chunks: batches, next } = encodeFetchPage({ slices: [0, 2 ** 31 - 1, 2 ** 31 + 5].map(sliceAt), next: 2 ** 32 }, 1000);
   expect([batches.flatMap(readFetchedRecords).map(({ offset }) => offset), next]).toEqual([[0, 2 ** 31 - 1], 2 ** 31]);
 });
 
 test("a page continues across the gaps around a wrapped batch", () => {
   const wrapped = { batch: storeWrapped(buildBatch([textRecord("v".repeat(5000))]), 10), from: 10, to: 11 };
-  const { batches, next } = encodeFetchPage({ slices: [sliceAt(2), wrapped, sliceAt(20)], next: 30 }, 10_000);
+  const { chunks: batches, next } = encodeFetchPage({ slices: [sliceAt(2), wrapped, sliceAt(20)], next: 30 }, 10_000);
   expect([batches.flatMap(readFetchedRecords).map(({ offset }) => offset), next]).toEqual([[2, 10, 20], 30]);
 });

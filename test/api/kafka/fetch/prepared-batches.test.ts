@@ -15,7 +15,8 @@ test("batches are encoded once, and hold their room until they are taken or expi
   for (const offset of [1, 1, 2, 3]) prepare(offset);
   expect(encoded).toEqual([1, 2]);
   expect([await prepared.find(1, 2), prepared.find(2, 2)]).toEqual([Uint8Array.of(2), undefined]);
-  prepared.remove(1, 2);
+  const found = prepared.find(1, 2);
+  expect([prepared.remove(1, 2, found), prepared.remove(1, 2, found)]).toEqual([true, false]);
   for (const offset of [4, 5]) prepare(offset);
   await clock.advance(PREPARED_MS_MAX);
   expect(prepared.find(1, 1)).toBeUndefined();
