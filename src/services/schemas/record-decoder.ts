@@ -54,7 +54,9 @@ interface DecodingFailure {
 
 export type Decoded = DecodedValue | DecodingFailure;
 
-const HEADER_NAMES: Readonly<Record<RecordPart, string>> = { key: "__key_schema_id", body: "__value_schema_id" };
+/** Ends the names of the headers that can hold a frame. */
+export const FRAME_HEADER_SUFFIX = "_schema_id";
+const HEADER_NAMES: Readonly<Record<RecordPart, string>> = { key: `__key${FRAME_HEADER_SUFFIX}`, body: `__value${FRAME_HEADER_SUFFIX}` };
 const INPUT_BYTES_MAX = 4 * MIB;
 const OUTPUT_BYTES_MAX = 16 * MIB;
 /** JSON repeats the names of fields, and spells out the nulls and zeros for which a record has one byte or none. */

@@ -2,6 +2,7 @@
 import { unquote } from "../../lib/encoding/json-text.ts";
 import { isBlank } from "../values/column-values.ts";
 import { FieldFinder, type FieldValues, type PathStep } from "../values/field-finder.ts";
+import { BodyLayouts, type LayoutMatch } from "./body-layouts.ts";
 import { compileComparison, type Misfit } from "./condition-order.ts";
 import type { Condition, Operator } from "./condition-parser.ts";
 import { compileContains } from "./text-folding.ts";
@@ -24,28 +25,39 @@ const ACCEPTS: Readonly<Record<Exclude<Operator, "~">, (order: number) => boolea
   ">=": (order) => order >= 0,
 };
 
+/** Where the finders keep the values of one condition's path. */
+interface PathFields {
+  readonly any: readonly FieldValues[];
+  readonly exact: readonly FieldValues[];
+}
+
 export class ConditionEvaluator {
   readonly #finder = new FieldFinder({ entersArrays: true, depthMax: DEPTH_MAX });
   /** Reads only a body that has a path twice, such as `{"a.b":1,"a":{"b":2}}`. The condition's own spelling then counts. */
   readonly #exactFinder = new FieldFinder({ entersArrays: true, depthMax: DEPTH_MAX, splitsNames: false });
+  readonly #paths: PathFields[] = [];
+  readonly #layouts: BodyLayouts;
   #text = "";
   #isDecoded = false;
+  /** Null if the finders have read the latest body. */
+  #match: LayoutMatch | null = null;
   /** For each condition, whether the body of the latest `read` meets it. */
   readonly tests: readonly (() => Verdict)[];
 
   constructor(conditions: readonly Condition[]) {
-    this.tests = conditions.map((condition) => {
+    this.#layouts = new BodyLayouts(conditions.some(({ steps }) => steps.some((step) => typeof step === "number" || INDEX.test(step))));
+    this.tests = conditions.map((condition, at) => {
       const spellings = spellingsOf(condition.steps);
-      const anyFields = spellings.map((steps) => this.#finder.addSteps(steps));
-      const exactFields = spellings.map((steps) => this.#exactFinder.addSteps(steps));
-      const test = compileTest(condition, () => this.#isDecoded);
-      const isNegated = condition.operator === "!=";
-      return () => {
-        const fields = this.#finder.hasRepeatedField && hasValue(this.#text, exactFields) ? exactFields : anyFields;
-        const verdict = testValues(this.#text, fields, test);
-        if (!isNegated) return verdict;
-        return verdict !== "match" && hasValue(this.#text, fields) ? "match" : "mismatch";
+      const path = {
+        any: spellings.map((steps) => this.#finder.addSteps(steps)),
+        exact: spellings.map((steps) => this.#exactFinder.addSteps(steps)),
       };
+      this.#paths.push(path);
+      const testAll = (test: Test): Verdict =>
+        this.#match === null ? testValues(this.#text, this.#fieldsOf(path), test) : testCaptures(this.#match, at, test);
+      const test = compileTest(condition, () => this.#isDecoded);
+      if (condition.operator !== "!=") return () => testAll(test);
+      return () => (testAll(test) !== "match" && testAll(acceptAny) === "match" ? "match" : "mismatch");
     });
   }
 
@@ -53,9 +65,16 @@ export class ConditionEvaluator {
   read(body: string, isDecoded = false): "not_json" | "too_large" | null {
     this.#text = body;
     this.#isDecoded = isDecoded;
+    this.#match = this.#layouts.match(body);
+    if (this.#match !== null) return null;
     if (!this.#finder.find(body)) return this.#finder.isTooDeep ? "too_large" : "not_json";
     if (this.#finder.hasRepeatedField) this.#exactFinder.find(body);
+    if (this.#layouts.needsSample) this.#layouts.learn(body, () => this.#paths.map((path) => startsOf(body, this.#fieldsOf(path))));
     return null;
+  }
+
+  #fieldsOf({ any, exact }: PathFields): readonly FieldValues[] {
+    return this.#finder.hasRepeatedField && testValues(this.#text, exact, acceptAny) === "match" ? exact : any;
   }
 }
 
@@ -66,28 +85,46 @@ function spellingsOf(steps: readonly PathStep[]): (readonly PathStep[])[] {
   return [steps, ...others];
 }
 
-function hasValue(text: string, fields: readonly FieldValues[]): boolean {
-  return testValues(text, fields, () => "match") === "match";
+function acceptAny(): Verdict {
+  return "match";
 }
 
-/** One value that matches is enough. Otherwise, one that could not be compared leaves the result in doubt. */
+/** Calls `visit` with the bounds of each value other than an array, until it returns true. */
+function visitValues(text: string, fields: readonly FieldValues[], visit: (start: number, end: number) => boolean): void {
+  const ends = (start: number, end: number): boolean => start < end && text[start] !== "[" && visit(start, end);
+  for (const { start, end, itemBounds, itemBoundCount } of fields) {
+    if (ends(start, end)) return;
+    for (let at = 0; at < itemBoundCount; at += 2) if (ends(itemBounds[at] ?? 0, itemBounds[at + 1] ?? 0)) return;
+  }
+}
+
+function startsOf(text: string, fields: readonly FieldValues[]): number[] {
+  const starts: number[] = [];
+  visitValues(text, fields, (start) => {
+    starts.push(start);
+    return false;
+  });
+  return starts;
+}
+
 function testValues(text: string, fields: readonly FieldValues[], test: Test): Verdict {
   let result: Verdict = "mismatch";
-  for (const { start, end, itemBounds, itemBoundCount } of fields) {
-    const verdict = testValue(text, start, end, test);
-    if (verdict === "match") return verdict;
-    if (verdict !== "mismatch") result = verdict;
-    for (let at = 0; at < itemBoundCount; at += 2) {
-      const itemVerdict = testValue(text, itemBounds[at] ?? 0, itemBounds[at + 1] ?? 0, test);
-      if (itemVerdict === "match") return itemVerdict;
-      if (itemVerdict !== "mismatch") result = itemVerdict;
-    }
-  }
+  visitValues(text, fields, (start, end) => {
+    result = either(result, test(text.slice(start, end)));
+    return result === "match";
+  });
   return result;
 }
 
-function testValue(text: string, start: number, end: number, test: Test): Verdict {
-  return start === end || text[start] === "[" ? "mismatch" : test(text.slice(start, end));
+function testCaptures({ captures, groups }: LayoutMatch, conditionAt: number, test: Test): Verdict {
+  let result: Verdict = "mismatch";
+  for (const group of groups[conditionAt] ?? []) result = either(result, test(captures[group] ?? ""));
+  return result;
+}
+
+/** One value that matches is enough. Otherwise, one that could not be compared leaves the result in doubt. */
+function either(earlier: Verdict, verdict: Verdict): Verdict {
+  return earlier === "match" || verdict === "mismatch" ? earlier : verdict;
 }
 
 function compileTest(condition: Condition, isDecoded: () => boolean): Test {

@@ -6,6 +6,7 @@ import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import { runInline } from "../../lib/async/work-queue.ts";
 import { compileTextSearch } from "./byte-search.ts";
 import { parseConditions } from "./condition-parser.ts";
+import { Occurrences } from "./occurrences.ts";
 import type { OmissionReason } from "./omissions.ts";
 import { compileFilter, type FilterTerms } from "./record-filter.ts";
 
@@ -13,12 +14,16 @@ import { compileFilter, type FilterTerms } from "./record-filter.ts";
 const MEMBER_START = Buffer.from(',"body');
 const QUOTE = 0x22;
 /** How the member goes on. A body with a schema's frame may happen to be valid UTF-8. */
-const UNREAD_MEMBERS: readonly { readonly rest: RegExp; readonly reason: OmissionReason }[] = [
-  { rest: /^Omitted":/, reason: "payload" },
-  { rest: /^Base64":|^Text":"\\u000[01]/, reason: "framed" },
-  { rest: /^Text":/, reason: "not_json" },
+const UNREAD_MEMBERS: readonly { readonly rest: string; readonly reason: OmissionReason }[] = [
+  { rest: 'Omitted":', reason: "payload" },
+  { rest: 'Base64":', reason: "framed" },
+  { rest: 'Text":"\\u0000', reason: "framed" },
+  { rest: 'Text":"\\u0001', reason: "framed" },
+  { rest: 'Text":', reason: "not_json" },
 ];
 const REST_BYTES_MAX = 16;
+/** Every one of those members starts with one of these. */
+const ANY_UNREAD_MEMBER = [...new Set(UNREAD_MEMBERS.map(({ rest }) => `${MEMBER_START}${rest.charAt(0)}`))];
 
 /** These jobs count under the nearest reasons, with explanations of their own. */
 export const JOB_BODY_EXPLANATIONS: Partial<Record<OmissionReason, string>> = {
@@ -39,8 +44,9 @@ export function compileJobBodyTest({ key, text = "", header, where }: FilterTerm
   if (text === "" && !hasConditionOnBody) return () => null;
   const otherFilter = compileFilter({ key, header, where: onOtherMembers });
   const textSearch = compileTextSearch(text);
+  const members = ANY_UNREAD_MEMBER.map((start) => new Occurrences("bodies", Buffer.from(start)));
   return (cursor) => {
-    const reason = reasonOf(cursor);
+    const reason = Occurrences.areAnyIn(members, cursor) ? reasonOf(cursor) : null;
     if (reason === null || (reason === "not_json" && !hasConditionOnBody)) return null;
     const record = cursor.record();
     const lacksText = reason === "not_json" && text !== "" && !runInline(textSearch(record));
@@ -57,5 +63,5 @@ function reasonOf({ batch: { bytes }, bodyStart, bodyLength }: RecordCursor): Om
   const restStart = start + MEMBER_START.length;
   if (start < 0 || json[restStart] === QUOTE) return null;
   const text = json.toString("latin1", restStart, restStart + REST_BYTES_MAX);
-  return UNREAD_MEMBERS.find(({ rest }) => rest.test(text))?.reason ?? null;
+  return UNREAD_MEMBERS.find(({ rest }) => text.startsWith(rest))?.reason ?? null;
 }

@@ -76,7 +76,12 @@ export function compileOmissionTest(terms: FilterTerms): (record: UnmatchedRecor
     if (record.isPayload && readsBodies && runInline(keyAndHeaderFilter(record)) === "match") return "payload";
     if (record.isBodyFramedByHeader && readsBodies && runInline(keyAndHeaderFilter(record)) === "match") return "framed";
     if (result !== "mismatch") return result;
-    const hasFramedKey = record.isKeyFramedByHeader || (record.key !== null && startsWithFrame(record.key, 0, record.key.length));
-    return key !== undefined && hasFramedKey ? "framed_key" : null;
+    if (key !== undefined && record.isKeyFramedByHeader) return "framed_key";
+    return record.key === null ? null : omissionOfKey(key !== undefined, record.key, 0, record.key.length);
   };
+}
+
+/** Says why a mismatch with this key might have matched after all. */
+export function omissionOfKey(searchesKey: boolean, bytes: Uint8Array, start: number, end: number): "framed_key" | null {
+  return searchesKey && startsWithFrame(bytes, start, end) ? "framed_key" : null;
 }

@@ -14,9 +14,9 @@ const LIGATURE_START = utf8Encoder.encode("ﬁ").subarray(0, -1);
 /** Returns false only if the range cannot have the text. */
 export type PieceSearch = (bytes: Uint8Array, start: number, end: number) => boolean;
 
-/** Looks for text that is written as it is, or by `JSON.stringify`. It uses Horspool's algorithm. */
-export function compilePlainSearch(text: string): PieceSearch {
-  const wanted = utf8Encoder.encode(pieceOf(text)).map((byte) => byte | CASE_BIT);
+/** Looks for a piece that is written as it is. It uses Horspool's algorithm. */
+function compilePlainSearch(piece: string): PieceSearch {
+  const wanted = utf8Encoder.encode(piece).map((byte) => byte | CASE_BIT);
   if (wanted.length === 0) return () => true;
   const last = wanted.length - 1;
   const shifts = new Uint8Array(256).fill(wanted.length);
@@ -106,7 +106,7 @@ function longestOf(runs: readonly string[]): string {
   return runs.reduce((longest, run) => (run.length > longest.length ? run : longest));
 }
 
-function bufferOf(bytes: Uint8Array, start: number, end: number): Buffer {
+export function bufferOf(bytes: Uint8Array, start: number, end: number): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, Math.max(0, end - start));
 }
 

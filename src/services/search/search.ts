@@ -6,7 +6,6 @@
 import { hashKey, partitionOf } from "../../domain/key-hash.ts";
 import { librdkafkaPartitionOf } from "../../domain/librdkafka-partition.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
-import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -37,19 +36,19 @@ import {
   type OmissionCounts,
   type OmissionReason,
 } from "./omissions.ts";
-import { compilePlainSearch } from "./piece-search.ts";
-import { compileFilter, compileQuickTest, type FilterTerms, pathsOf, startsWithFrame } from "./record-filter.ts";
+import { QuickTest } from "./quick-test.ts";
+import { compileFilter, type FilterTerms, pathsOf } from "./record-filter.ts";
 import { decodeCursor, encodeCursor, startingState } from "./search-cursor.ts";
 
 const REQUEST_MS = 250;
 const PAGE_BYTES = MIB;
 /** What a record costs in a step besides its bytes. */
 const RECORD_COST_BYTES = 128;
+/** What the quick test of a record costs in a step, as a share of what the filter costs. */
+const QUICK_SHARE = 1 / 16;
+const QUICK_SHARE_WITH_CONDITIONS = 1 / 2;
 /** Above every segment id. It is added to the ranks of the segments that are less likely to have the key. */
 const RANK_STEP = 2 ** 32;
-/** Ends the names of the headers that can hold a frame. */
-const FRAME_HEADER_SUFFIX = "_schema_id";
-const mayHaveFrameHeader = compilePlainSearch(FRAME_HEADER_SUFFIX);
 
 export interface SearchDeps extends OwnerCallsDeps {
   readonly metadata: ClusterStreamsDeps["metadata"];
@@ -219,8 +218,9 @@ export class Search {
     const omissionOf = compileOmissionTest(terms);
     const filter = compileFilter(terms);
     const unreadJobBodyOf = terms.isOfJobs ? compileJobBodyTest(terms) : null;
-    const quickTest = compileQuickTest(terms);
     const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
+    const quickTest = decoder === null ? new QuickTest(filter.parts) : null;
+    const quickShare = terms.where.length > 0 ? QUICK_SHARE_WITH_CONDITIONS : QUICK_SHARE;
     const needsTypes = pathsOf(terms).some(isTypePath);
     let stepBytes = 0;
     for (const slice of page.slices) {
@@ -229,7 +229,7 @@ export class Search {
         if (untilMs !== null && cursor.timestampMs >= untilMs) return { ...scan, next: cursor.offset, end: cursor.offset };
         if (scan.matches.length === matchesMax) return { ...scan, next: cursor.offset };
         scan.readBytes += cursor.sizeBytes;
-        stepBytes += RECORD_COST_BYTES + cursor.sizeBytes;
+        stepBytes += Math.ceil((RECORD_COST_BYTES + cursor.sizeBytes) * quickShare);
         if (stepBytes >= STEP_BYTES) {
           stepBytes = 0;
           yield;
@@ -239,12 +239,12 @@ export class Search {
           skip(unread.reason);
           if (!unread.mayMatchElsewhere) continue;
         }
-        const quickResult = decoder === null && !cursor.isReference ? quickTest(cursor) : null;
-        if (quickResult !== null && !mayHaveHeaderFrame(cursor)) {
+        const quickResult = quickTest?.resultOf(cursor) ?? null;
+        if (quickResult !== null) {
           if (quickResult !== "mismatch") skip(quickResult);
-          else if (terms.key !== undefined && hasFramedKey(cursor)) skip("framed_key");
           continue;
         }
+        stepBytes += RECORD_COST_BYTES + cursor.sizeBytes;
         const record = cursor.record();
         if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
         const decoded = decodeForFilter(record, decoder, needsTypes);
@@ -264,13 +264,4 @@ export class Search {
     if (highWatermark !== undefined && page.next >= nextOffset) addOmissions(omissions, "open_transaction", highWatermark - nextOffset);
     return scan;
   }
-}
-
-function mayHaveHeaderFrame({ batch, extrasStart, keyLength, metaEnd }: RecordCursor): boolean {
-  const start = extrasStart + Math.max(0, keyLength);
-  return metaEnd - start > FRAME_HEADER_SUFFIX.length && mayHaveFrameHeader(batch.bytes, start, metaEnd);
-}
-
-function hasFramedKey({ batch, keyStart, keyLength }: RecordCursor): boolean {
-  return startsWithFrame(batch.bytes, keyStart, keyStart + keyLength);
 }
