@@ -4,7 +4,7 @@
  * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--queues`, `--kafka`, `--transactions`,
  * `--sleepers`, `--children`, `--outputs`, `--outbox`, `--copies`, `--compaction`, `--payloads` or `--files`,
  * every seed has that feature. With `--memory`, the nodes of every seed are short of memory. Only `--erasures` runs erasures,
- * and only `--conversations` runs jobs that take messages.
+ * only `--job-erasures` erases what queues have made of their jobs, and only `--conversations` runs jobs that take messages.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
@@ -12,7 +12,7 @@ import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { closeSuite } from "../support/test-report.ts";
 import { composeNodeFactory } from "./cluster/compose-node.ts";
-import { CONVERSATION_KINDS, ERASURE_KINDS, requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
+import { CONVERSATION_KINDS, ERASURE_KINDS, JOB_ERASURE_KINDS, requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
 import { describeOptions, type SimulationOptions } from "./scenario/options.ts";
 import { drawSeedOptions } from "./scenario/seed-options.ts";
 import { type RunResult, runSimulation } from "./simulation.ts";
@@ -81,6 +81,7 @@ interface Arguments {
   /** Give every seed compacted streams. */
   readonly hasCompaction: boolean;
   readonly hasErasures: boolean;
+  readonly hasJobErasures: boolean;
   readonly isShortOfMemory: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;
@@ -126,6 +127,7 @@ function readArguments(argv: readonly string[]): Arguments {
       outbox: { type: "boolean", default: false },
       copies: { type: "boolean", default: false },
       erasures: { type: "boolean", default: false },
+      "job-erasures": { type: "boolean", default: false },
       memory: { type: "boolean", default: false },
       jobs: { type: "string", default: String(availableParallelism()) },
       verbose: { type: "boolean", default: false },
@@ -154,6 +156,7 @@ function readArguments(argv: readonly string[]): Arguments {
     hasCopies: values.copies,
     hasCompaction: values.compaction,
     hasErasures: values.erasures,
+    hasJobErasures: values["job-erasures"],
     isShortOfMemory: values.memory,
     jobs: Math.max(1, parseCount(values.jobs, "--jobs")),
     isVerbose: values.verbose,
@@ -263,27 +266,8 @@ async function runWorker(args: Arguments, worker: number, take: (result: SeedRep
 
 /** Runs every `jobs`th seed in one child process. Returns how many seeds reported a result. */
 async function runProcess(args: Arguments, take: (result: SeedReport) => void): Promise<number> {
-  const { seeds, from, operations, variant, isCluster, hasTopics, hasGroups, hasPayloads, hasFiles, hasKafka, jobs } = args;
-  const flags = ["--seeds", String(seeds), "--from", String(from), "--jobs", String(jobs), "--worker", "0"];
-  if (operations !== null) flags.push("--operations", String(operations));
-  if (variant !== null) flags.push("--variant", variant);
-  if (isCluster) flags.push("--cluster");
-  if (hasTopics) flags.push("--topics");
-  if (hasGroups) flags.push("--groups");
-  if (args.hasQueues) flags.push("--queues");
-  if (args.hasSleepers) flags.push("--sleepers");
-  if (args.hasChildren) flags.push("--children");
-  if (args.hasConversations) flags.push("--conversations");
-  if (args.hasOutputs) flags.push("--outputs");
-  if (hasPayloads) flags.push("--payloads");
-  if (hasFiles) flags.push("--files");
-  if (args.hasCompaction) flags.push("--compaction");
-  if (hasKafka) flags.push("--kafka");
-  if (args.hasTransactions) flags.push("--transactions");
-  if (args.hasOutbox) flags.push("--outbox");
-  if (args.hasCopies) flags.push("--copies");
-  if (args.hasErasures) flags.push("--erasures");
-  if (args.isShortOfMemory) flags.push("--memory");
+  const { seeds, from, jobs } = args;
+  const flags = ["--seeds", String(seeds), "--from", String(from), "--jobs", String(jobs), "--worker", "0", ...flagsOfSeed(args)];
   const child = Bun.spawn([process.execPath, import.meta.path, ...flags], {
     env: { ...process.env, ...WORKER_ENVIRONMENT, BUN_JSC_useFTLJIT: seeds / jobs >= LAST_COMPILER_SEEDS_MIN ? "1" : "0" },
     stdout: "pipe",
@@ -308,16 +292,45 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   return reported;
 }
 
+/** Returns the flags that decide what a seed does. */
+function flagsOfSeed(args: Arguments): string[] {
+  const switches = {
+    "--cluster": args.isCluster,
+    "--topics": args.hasTopics,
+    "--groups": args.hasGroups,
+    "--queues": args.hasQueues,
+    "--sleepers": args.hasSleepers,
+    "--children": args.hasChildren,
+    "--conversations": args.hasConversations,
+    "--outputs": args.hasOutputs,
+    "--payloads": args.hasPayloads,
+    "--files": args.hasFiles,
+    "--compaction": args.hasCompaction,
+    "--kafka": args.hasKafka,
+    "--transactions": args.hasTransactions,
+    "--outbox": args.hasOutbox,
+    "--copies": args.hasCopies,
+    "--erasures": args.hasErasures,
+    "--job-erasures": args.hasJobErasures,
+    "--memory": args.isShortOfMemory,
+  };
+  const flags = Object.entries(switches).flatMap(([flag, isOn]) => (isOn ? [flag] : []));
+  if (args.operations !== null) flags.push("--operations", String(args.operations));
+  if (args.variant !== null) flags.push("--variant", args.variant);
+  return flags;
+}
+
 function kindsRequiredBy(args: Arguments): readonly string[] {
   if (args.hasErasures) return ERASURE_KINDS;
+  if (args.hasJobErasures) return JOB_ERASURE_KINDS;
   return args.hasConversations ? CONVERSATION_KINDS : requiredKinds(args.isCluster);
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasConversations ? " --conversations" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.hasErasures ? " --erasures" : ""}${args.isShortOfMemory ? " --memory" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const replay = ["--seed", result.seed, ...flagsOfSeed(args), "--verbose"].join(" ");
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
-  console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);
+  console.log(`${result.failure}\nreplay: bun test/simulation/run.ts ${replay}\n`);
 }
 
 function printCounts(counts: Readonly<Record<string, number>>): void {

@@ -30,6 +30,7 @@ import { ErasureScenario } from "./scenario/erasure-scenario.ts";
 import { FileScenario } from "./scenario/file-scenario.ts";
 import { FullVolume } from "./scenario/full-volume.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
+import { JobErasureScenario } from "./scenario/job-erasure-scenario.ts";
 import { KafkaScenario } from "./scenario/kafka-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { OutboxScenario } from "./scenario/outbox-scenario.ts";
@@ -75,7 +76,9 @@ export async function runSimulation(
   };
   process.on("unhandledRejection", onUnhandled);
   const parkingPatches = watchParking((kind) => world.trace.count(kind));
-  if ((options.outputs ?? options.queues)?.hastensParking === true) parkingPatches.push(hastenParking(() => world.faultsOn));
+  if ((options.outputs ?? options.queues ?? options.jobErasures)?.hastensParking === true) {
+    parkingPatches.push(hastenParking(() => world.faultsOn));
+  }
   const restore = forbidRealWorld();
   const run = new Run(world, options, makeNode);
   try {
@@ -159,6 +162,8 @@ class Run {
   readonly #copies: CopyScenario | null;
   /** Null in a run without erasures. */
   readonly #erasures: ErasureScenario | null;
+  /** Null unless the run erases the sources of queues. */
+  readonly #jobErasures: JobErasureScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -199,8 +204,9 @@ class Run {
     this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     this.#erasures = options.erasures === undefined ? null : new ErasureScenario(topicDeps, options.erasures);
+    this.#jobErasures = options.jobErasures === undefined ? null : new JobErasureScenario(topicDeps, options.jobErasures);
     // A run with erasures checks its own tables, which lose rows.
-    const files = this.#erasures === null ? options.files : null;
+    const files = (this.#erasures ?? this.#jobErasures) === null ? options.files : null;
     this.#files = files === null ? null : new FileScenario(topicDeps, files, topicNames, this.#payloads?.streams ?? []);
     this.#sleepers = options.sleepers === undefined ? null : new SleeperScenario(topicDeps, options.sleepers);
     this.#outputs = options.outputs === undefined ? null : new OutputScenario(topicDeps, options.outputs);
@@ -218,6 +224,7 @@ class Run {
     this.#sleepers?.dispose();
     this.#outputs?.dispose();
     this.#subscriptions?.dispose();
+    this.#jobErasures?.dispose();
   }
 
   play(): void {
@@ -228,6 +235,8 @@ class Run {
     this.#untilUp("the first start", initialNodes);
     const sleepers = this.#sleepers;
     this.#drain(sleepers && { drain: () => sleepers.start() }, "the creator of a queue");
+    const jobErasures = this.#jobErasures;
+    this.#drain(jobErasures && { drain: () => jobErasures.start() }, "the creator of queues");
     const outputs = this.#outputs;
     const steady = this.#options.topics?.steady ?? null;
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
@@ -248,6 +257,7 @@ class Run {
       this.#outbox,
       this.#copies,
       this.#erasures,
+      jobErasures,
     ];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
@@ -274,7 +284,7 @@ class Run {
       if (this.#payloads !== null && world.nowMs < PAYLOAD_PHASE_MS_MIN) return false;
       if (sleepers !== null && world.nowMs < SLEEPER_PHASE_MS_MIN) return false;
       if (outputs !== null && world.nowMs < OUTPUT_PHASE_MS_MIN) return false;
-      if (world.nowMs < (this.#options.erasures?.phaseMs ?? 0)) return false;
+      if (world.nowMs < ((this.#options.erasures ?? this.#options.jobErasures)?.phaseMs ?? 0)) return false;
       // Do not end the load during a pause: its effects on the other nodes only show under load.
       const isPaused = this.#options.cluster !== null && this.#cluster.nodes.some(({ process }) => process?.isPaused === true);
       return !isPaused && this.#stage.slowdown === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
@@ -294,6 +304,7 @@ class Run {
     // Before the reads, which would open streams that the export has to find on its own.
     this.#drainFiles();
     this.#drainDozing(this.#erasures, "the erasures");
+    this.#drainDozing(jobErasures, "the erasures of jobs");
     this.#readBack("through the running nodes");
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#queues, "the queue");
@@ -303,6 +314,8 @@ class Run {
     this.#drainDozing(sleepers && { drain: () => sleepers.awaitRemovals() }, "thinning");
     this.#drain(this.#subscriptions, "the subscriptions");
     this.#drain(this.#outbox, "the outbox");
+    // These erasures meet the crash and the restore that follow.
+    this.#drain(jobErasures && { drain: () => jobErasures.startErasures() }, "the requests for erasures");
     this.#loseStore();
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");
@@ -330,6 +343,7 @@ class Run {
     }
     this.#restartWithoutWal();
     this.#readBack("through the data objects alone");
+    this.#drainDozing(jobErasures, "the last erasures of jobs");
     this.#drain(sleepers && { drain: () => sleepers.wakeAll() }, "the woken sleepers");
     this.#drainDozing(outputs && { drain: () => outputs.expireAll() }, "the expiry of outputs");
     this.#checkExpired();

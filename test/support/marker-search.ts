@@ -1,7 +1,7 @@
 /**
  * Finds the markers of records in stored bytes. It knows none of the formats that hold records, so it also finds a record that no index
  * leads to, or that is left in a reused file. It looks inside every zstd frame, which is how the blocks of data objects and the pages of
- * Parquet files are compressed, and inside every Kafka batch that its producer has compressed.
+ * Parquet files are compressed, and inside every Kafka batch that its producer has compressed. It also decodes base64.
  */
 import { ATTRIBUTES_AT, COMPRESSION_MASK, LEADER_EPOCH_AT, LENGTH_AT, RECORDS_AT } from "../../src/engine/kafka-batch/batch-format.ts";
 import { COMPRESSIONS } from "../../src/engine/kafka-batch/compression.ts";
@@ -11,6 +11,8 @@ import { decompressNow } from "../api/kafka/support/batches.ts";
 const NUMBER_DIGITS = 6;
 const CHECKSUM_DIGITS = 5;
 const MARKER_PATTERN = /mark-(\d{6})\d{5}/g;
+/** The start of a marker in base64, with the group of four characters in which it begins. It can begin at each of the group's three bytes. */
+const BASE64_PATTERN = /(?:bWFyay|[\w+/-]{2}1hcmst|[\w+/-]{3}tYXJrL)[\w+/-]{16}/g;
 const ZSTD_MAGIC = Buffer.of(0x28, 0xb5, 0x2f, 0xfd);
 /** The leader epoch and the magic number of a stored Kafka batch. */
 const KAFKA_BATCH_SIGNATURE = Buffer.of(0xff, 0xff, 0xff, 0xff, 2);
@@ -28,7 +30,11 @@ export function markerOf(recordNumber: number): string {
 export function findMarkers(bytes: Uint8Array): Set<string> {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const markers = new Set<string>();
-  for (const [text, digits] of buffer.toString("latin1").matchAll(MARKER_PATTERN)) if (text === markerOf(Number(digits))) markers.add(text);
+  const plain = buffer.toString("latin1");
+  const decoded = Array.from(plain.matchAll(BASE64_PATTERN), ([encoded]) => Buffer.from(encoded, "base64").toString("latin1"));
+  for (const searched of [plain, ...decoded]) {
+    for (const [text, digits] of searched.matchAll(MARKER_PATTERN)) if (text === markerOf(Number(digits))) markers.add(text);
+  }
   for (const content of [...zstdContentsOf(buffer), ...kafkaContentsOf(buffer)]) {
     for (const marker of findMarkers(content)) markers.add(marker);
   }

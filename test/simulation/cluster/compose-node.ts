@@ -145,7 +145,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       substitutes.core?.(core, components);
       shortage?.start(core.coordinators);
       sharedAppend = openSharedAppend(core, clock, environment);
-      if (options.erasures !== undefined) erasureCalls = openErasureCalls(core, clock);
+      if ((options.erasures ?? options.jobErasures) !== undefined) erasureCalls = openErasureCalls(core, clock);
       if (cluster.segmentObservers !== null) watchSegments(core, environment, cluster.segmentObservers);
       void core.failed.then((error) => stopped.resolve({ error }));
       const pico = options.cluster === null ? null : addressOf(nodeId);

@@ -70,14 +70,17 @@ export function withErasures(
     ...fixed,
   };
   const { cleaning } = withCompaction(options);
+  return { ...withErasureFaults(options, prng, files), ...(cleaning && { cleaning }), erasures };
+}
+
+/** Gives a run the kinds of storage that erasures must work with, and faults under which they can finish. */
+export function withErasureFaults(options: SimulationOptions, prng: Prng, files: Partial<FileOptions> = {}): SimulationOptions {
   return {
     ...withFiles(options, files),
-    ...(cleaning && { cleaning }),
-    erasures,
     hasSqlWal: options.cluster?.database === "postgres" && prng.chance(0.5),
     hasTemporaryFiles: prng.chance(0.5),
     // Frequent crashes let no erasure finish, and each one clears a node's caches and WAL, which hides copies.
-    crashEveryMs: size(10_000, 200_000),
+    crashEveryMs: Math.round(prng.magnitude(10_000, 200_000)),
     crashesMin: 1,
     // The plain streams only share the WALs and objects, so a few requests are enough.
     operations: 100,

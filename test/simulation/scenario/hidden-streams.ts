@@ -16,6 +16,7 @@ import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { COPY_PREFIX } from "../checkers/copy-checker.ts";
 import { ERASED_PREFIX } from "./erasure-options.ts";
+import { JOB_ERASURE_PREFIX } from "./job-erasure-options.ts";
 import { OUTPUT_SOURCE } from "./output-options.ts";
 import { FAMILY_PREFIX, QUEUE_SOURCE, STEP_QUEUE_PREFIX } from "./queue-options.ts";
 import { SLEEPER_FORK_PREFIX } from "./sleeper-options.ts";
@@ -27,6 +28,7 @@ export function isDeletableHiddenStream(name: string): boolean {
     ABORTED_PAGES_PREFIX,
     SLEEPER_FORK_PREFIX,
     FAMILY_PREFIX,
+    JOB_ERASURE_PREFIX,
     OUTPUT_SOURCE,
     STEP_STREAM_PREFIX,
     PACK_STREAM_PREFIX,

@@ -308,6 +308,24 @@ export const ERASURE_KINDS: readonly string[] = [
   "crash power_loss",
 ];
 
+/** Runs that erase the sources of queues need only these. */
+export const JOB_ERASURE_KINDS: readonly string[] = [
+  "erasure unreadable under faults",
+  "erasure gone under faults",
+  "erasure requested during another",
+  "marked job redriven",
+  ...["ready", "delayed", "dead"].map((state) => `spared job is ${state}`),
+  ...["succeeded", "cancelled", "taken"].map((outcome) => `spared job is kept, ${outcome}`),
+  "spared job has its letter",
+  "records parked, steps",
+  "records packed, output",
+  "records spilled, steps",
+  "backup in progress",
+  "store refuses deletes",
+  "crash kill",
+  "crash power_loss",
+];
+
 /** Runs with conversations need only these. */
 export const CONVERSATION_KINDS: readonly string[] = [
   "conversation takes a message",

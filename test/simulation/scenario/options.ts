@@ -12,6 +12,7 @@ import type { ClusterOptions } from "./cluster-options.ts";
 import type { ErasureOptions } from "./erasure-options.ts";
 import type { FileOptions } from "./file-options.ts";
 import type { GroupOptions } from "./group-options.ts";
+import type { JobErasureOptions } from "./job-erasure-options.ts";
 import type { MemoryOptions } from "./memory-options.ts";
 import type { OutputOptions } from "./output-options.ts";
 import type { PayloadOptions } from "./payload-options.ts";
@@ -64,6 +65,8 @@ export interface SimulationOptions {
   readonly files: FileOptions | null;
   /** Absent for a run without erasures. */
   readonly erasures?: ErasureOptions;
+  /** Absent unless the run erases the sources of queues. */
+  readonly jobErasures?: JobErasureOptions;
   readonly walKind: WalKind;
   /** Whether the WALs of the kind `object` are in the database instead of the bucket. @default false */
   readonly hasSqlWal?: boolean;

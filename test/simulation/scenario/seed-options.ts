@@ -6,6 +6,7 @@ import { withErasures } from "./erasure-options.ts";
 import { withFiles } from "./file-options.ts";
 import { withVolume } from "./full-volume.ts";
 import { withGroups } from "./group-options.ts";
+import { withJobErasures } from "./job-erasure-options.ts";
 import { withMemoryShortage } from "./memory-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { withOutputs } from "./output-options.ts";
@@ -92,11 +93,14 @@ export interface RunKind {
   readonly hasSleepers?: boolean;
   /** Such a run takes as long as several others, so it has no share of the seeds. */
   readonly hasErasures?: boolean;
+  /** Nor has a run that erases the sources of queues. */
+  readonly hasJobErasures?: boolean;
   readonly isShortOfMemory?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
   if (kind.hasErasures === true) return { ...withErasures(drawWithFeature(seed, "plain", kind.isCluster, {})), ...fixed };
+  if (kind.hasJobErasures === true) return { ...withJobErasures(drawWithFeature(seed, "plain", kind.isCluster, {})), ...fixed };
   // A seed that is not a number has no share.
   const [share, files] = SHARES[Number(seed) % SHARES.length] ?? ["plain"];
   const feature = chooseFeature(share, kind);

@@ -1,12 +1,12 @@
 /** The two things that keep an erasure from deleting: a backup, and a store that refuses. */
-import { ErasureActor, type ErasureStage } from "./erasure-stage.ts";
+import { ErasureActor, type ErasureActorDeps } from "./erasure-stage.ts";
 
 const BLOCKED_MS_MIN = 5000;
 const BLOCKED_MS_MAX = 120_000;
 
 /** Holds garbage collection as a backup does. A backup that dies lets its hold expire. */
-export class BackupTaker extends ErasureActor {
-  constructor(shared: ErasureStage, everyMs: number) {
+export class BackupTaker extends ErasureActor<ErasureActorDeps> {
+  constructor(shared: ErasureActorDeps, everyMs: number) {
     super(shared, "backup taker", everyMs);
   }
 
@@ -20,8 +20,8 @@ export class BackupTaker extends ErasureActor {
 }
 
 /** Lets the bucket or the store of files refuse every delete for a while, as one does whose policy lacks that right. */
-export class DeleteRefuser extends ErasureActor {
-  constructor(shared: ErasureStage, everyMs: number) {
+export class DeleteRefuser extends ErasureActor<ErasureActorDeps> {
+  constructor(shared: ErasureActorDeps, everyMs: number) {
     super(shared, "delete refuser", everyMs);
   }
 

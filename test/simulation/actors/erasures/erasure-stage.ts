@@ -14,11 +14,15 @@ import type { ErasureCalls } from "../../cluster/erasure-calls.ts";
 import type { ErasureModel } from "../../model/erasures/erasure-model.ts";
 import type { ErasureOptions } from "../../scenario/erasure-options.ts";
 
-export interface ErasureStage {
+export interface ErasureActorDeps {
   readonly stage: Stage;
   readonly cluster: Cluster;
   readonly client: Client;
   readonly log: LogChecker;
+  readonly options: { readonly thinkMs: number };
+}
+
+export interface ErasureStage extends ErasureActorDeps {
   readonly options: ErasureOptions;
   readonly model: ErasureModel;
   readonly reads: ErasedReadChecker;
@@ -31,9 +35,9 @@ export interface ErasureStage {
 /** Reading a page that spans many small, uncached objects is slow. */
 const CALM_TIMEOUT_MS = 300_000;
 
-export abstract class ErasureActor extends Actor {
+export abstract class ErasureActor<Shared extends ErasureActorDeps = ErasureStage> extends Actor {
   constructor(
-    protected readonly shared: ErasureStage,
+    protected readonly shared: Shared,
     name: string,
     thinkMs = shared.options.thinkMs,
   ) {
