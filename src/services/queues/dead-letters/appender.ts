@@ -102,6 +102,7 @@ export class DeadLetterAppender extends BatchAppender<LetterBatch> {
   protected async nextBatch(resources: DisposableStack): Promise<LetterBatch | null> {
     const { state, ledger } = this.context;
     checkDeadLetterQueue(this.context);
+    this.streamOptions.setInBackground();
     const reservation = resources.use(await this.context.records.reserve(state.entries.dead.size, BATCH_BYTES));
     // A dead entry with a batch number is in a batch that was begun and not finished. That batch must be repeated before a new one begins.
     const unfinished = (this.#batch ?? [...state.entries.dead]).filter((entry) => entry.state === "dead" && entry.batchNumber !== 0);

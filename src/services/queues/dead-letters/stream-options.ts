@@ -56,14 +56,15 @@ export class DeadLetterStreamOptions {
 
   /**
    * Returns the stream of dead letters if it should have the option `deadLettersOf` and lacks it. It should while it holds dead letters or
-   * redriven jobs of this queue.
+   * redriven jobs of this queue, and while dead letters are on their way to it, because an erasure of the stream must wait for those.
    */
   #streamWithoutSenderOption(): StreamEntry | null {
     const { state, view, ledger, queueId } = this.context;
     const streams = streamsOf(view, state.config.settings.deadLetters);
     const [first] = streams;
     if (first === undefined || deadLetterSenders(first).includes(queueId)) return null;
-    return ledger.count > 0 || streams.some(({ streamId }) => ledger.firstRedrivenOffset(streamId) !== null) ? first : null;
+    const hasLetters = ledger.count > 0 || state.entries.counts.dead > 0;
+    return hasLetters || streams.some(({ streamId }) => ledger.firstRedrivenOffset(streamId) !== null) ? first : null;
   }
 
   /** Returns the id that the option `deadLetterStream` should have, or null if it has that id or the queue has no dead letters. */

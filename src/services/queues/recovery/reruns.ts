@@ -180,7 +180,7 @@ export class Reruns {
       const { offsets, hasOpenCall } = plan;
       const requireFreeId = await deadLetters.idConflicts.prepareCheck(dead.record);
       requireFreeId();
-      const toRecord = (replacement: JobOrigin): NewRecord => toReplacement(dead.job.record, replacement, bodyEdit);
+      const toRecord = (replacement: JobOrigin): NewRecord => toReplacement(state.config.settings.source, dead.job, replacement, bodyEdit);
       await deadLetters.privateJobs.add(toRecord, async (replacement) => {
         try {
           // An erasure that began before the replacement was made may not find it, so the view must show every such erasure.

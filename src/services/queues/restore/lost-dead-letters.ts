@@ -187,12 +187,14 @@ function deathsIn(records: readonly QueueRecord[]): Entry[] {
   const deaths = new Map<string, Entry>();
   let deadCount = 0;
   let stream: string | null = null;
-  for (const { config, totals, entries = [], marks: overrides = [] } of records) {
+  for (const { config, totals, entries = [], marks: overrides = [], erasedMarks = [] } of records) {
     if (config !== undefined && config.settings.deadLetters !== stream) deaths.clear();
     stream = config?.settings.deadLetters ?? stream;
     // A lower count of dead letters means that all were redriven or purged. The exception is a retry or cancel of a single one, which can
     // be recognized because its record also adds an override (a note to skip that offset).
-    if (totals !== undefined && totals.dead < deadCount && overrides.every(({ override }) => override === null)) deaths.clear();
+    const hasErased = erasedMarks.some(({ masks }) => masks.some((mask) => mask !== 0));
+    const isSingle = hasErased || overrides.some(({ override }) => override !== null);
+    if (totals !== undefined && totals.dead < deadCount && !isSingle) deaths.clear();
     deadCount = totals?.dead ?? deadCount;
     for (const row of entries) {
       if (row.kind !== "dead" || row.batchNumber === 0) continue;

@@ -110,7 +110,7 @@ async function appendAgain(deps: RestoreCheckDeps, { log, state }: LoadedState, 
   try {
     const { streamId, offset: tail } = await openPrivateStream(deps.cluster, log.streamId);
     const replacement = privateOrigin(Math.max(tail, state.reruns.nextSerial), nowMs);
-    const offset = await appendPrivateJob(deps.cluster, sender, toReplacement(dead.record, replacement, null), replacement);
+    const offset = await appendPrivateJob(deps.cluster, sender, toReplacement(sender.source, dead, replacement, null), replacement);
     return { replacement, storedAt: { streamId, offset } };
   } catch (error) {
     if (!isPicoError(error) || isOutcomeUnknown(error) || [429, 503].includes(toRejection(error).status)) throw error;

@@ -184,6 +184,12 @@ export class DeadLetterLedger {
     state.moveDeadLetterCursor(streamId, next, next);
   }
 
+  /** Like `remove`, for dead letters that are being erased. Their number has no limit. */
+  removeErased(streamId: number, offsets: readonly number[]): void {
+    for (const offset of offsets) this.state.overrides.skipErased(streamId, offset);
+    this.remove(streamId, []);
+  }
+
   /** Makes jobs of all dead letters below `tail`. The queue ingests them as it ingests the records of its source. */
   redriveBelow(streamId: number, tail: number, nowMs: number): void {
     const cursor = this.#cursorOf(streamId);

@@ -4,6 +4,7 @@ import { PicoError } from "../../../../src/lib/errors.ts";
 import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import * as historyBreaks from "../../../../src/services/coordination/history-break.ts";
 import { ObjectSearch } from "../../../../src/services/erasure/object-search.ts";
+import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { bodiesOf } from "../queue-requests.ts";
@@ -215,4 +216,18 @@ describe("an erasure of a stream of dead letters", () => {
     await family.untilCleaned();
     expect(await family.children.fates(child)).toEqual(["cancelled"]);
   });
+});
+
+test("an erasure cancels more dead letters than can be changed singly, behind an older one of another key", async () => {
+  await using cluster = new PayloadCluster();
+  const before = await JobRequests.create(cluster);
+  await postDead(before, OTHER, ERASED, ERASED, OTHER, ERASED);
+  {
+    using _full = spyOn(OffsetOverrides.prototype, "isFull").mockReturnValue(true);
+    await erase(lettersOf(before));
+  }
+  const queue = await before.restart();
+  expect(await queue.describe()).toMatchObject({ ...NO_JOBS, dead: 2 });
+  expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 2 });
+  expect(bodiesOf(await queue.receive())).toEqual(["other", "other"]);
 });

@@ -81,6 +81,7 @@ export class ChildGate {
       // Cache the parent for when this job's own children ask about it. "No parent" is worth caching only if jobs here have children.
       if (parent !== null || state.config.hasCalls) this.deps.knownParents.note(entry, parent);
       if (parent === null) continue;
+      if (!state.config.hasChildJobs) state.configure({ ...state.config, hasChildJobs: true });
       children ??= [];
       children.push({ entry, record, parent });
     }
