@@ -119,6 +119,10 @@ export function isResultEvent(text: string): boolean {
   return text.startsWith('{"type":"result"');
 }
 
+export function isRemovedEvent(text: string): boolean {
+  return text.startsWith('{"type":"removed"');
+}
+
 export function removedEvent(removal: Removal): EventText {
   const outcome = JOB_OUTCOMES.find((each) => each === removal);
   return plainEvent({ type: "removed", error: REMOVAL_TEXTS[removal], ...(outcome !== undefined && { outcome }) });

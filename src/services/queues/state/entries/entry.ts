@@ -2,6 +2,7 @@
  * An entry is what a queue keeps in memory about one job that it has read from its source, and that has not ended yet. It has the job's
  * position, state, attempts and lease, but not its body, which stays in the source. `EntryTable` has all entries of a queue.
  */
+import type { JobKey } from "../format/job-key.ts";
 import { type JobTraits, UNKNOWN_SEND_TIME } from "../format/record.ts";
 
 /**
@@ -73,6 +74,8 @@ export class Entry {
   readonly isSnoozed: boolean = false;
   /** The latest delivery is known to have gone to an SQS client. */
   readonly isSqsDelivery: boolean = false;
+  /** The job's key, which is stored with its output and steps. It is known only during a lease that this coordinator has granted. */
+  readonly leasedKey: JobKey = undefined;
   /**
    * The number of responses that grant or extend this lease, and still wait for the queue's state to be stored. While there are any, the
    * lease cannot expire.
@@ -116,6 +119,11 @@ export class Entry {
   /** Sets `isSqsDelivery`, which is kept only in memory. After a load it is false until the client changes the message's visibility. */
   noteReceiver(this: MutableEntry, isSqs: boolean): void {
     this.isSqsDelivery = isSqs;
+  }
+
+  /** Sets `leasedKey`, which is kept only in memory. */
+  noteLeasedKey(this: MutableEntry, jobKey: JobKey): void {
+    this.leasedKey = jobKey;
   }
 
   /** Sets the two fields that come from the job's record. The entry is not listed as changed, because the record can be read again. */

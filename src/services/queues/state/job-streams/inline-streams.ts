@@ -47,8 +47,8 @@ export function sizeOfTexts(texts: readonly string[]): number {
 }
 
 /** Returns the size that these records have once they are inline. */
-export function sizeOfStream({ name, texts }: Pick<InlineStream, "name" | "texts">): number {
-  return STREAM_OVERHEAD_BYTES + name.length + sizeOfTexts(texts);
+export function sizeOfStream({ name, texts, jobKey }: Pick<InlineStream, "name" | "texts" | "jobKey">): number {
+  return STREAM_OVERHEAD_BYTES + name.length + (jobKey?.length ?? 0) + sizeOfTexts(texts);
 }
 
 export class InlineStreams implements StateTable {
@@ -151,21 +151,27 @@ export class InlineStreams implements StateTable {
    * - The earlier rows were trimmed because of a snapshot. A later part of that snapshot then replaces the whole stream.
    * - A part of the WAL was lost. The records that have survived are then better than none.
    */
-  #putRecords({ name, from, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineRecordsRow): void {
+  #putRecords(row: InlineRecordsRow): void {
+    const { name, from, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream } = row;
     let stream = this.#streams.get(name);
     if (stream === undefined || from === 0) {
       this.#sizeBytes -= stream?.sizeBytes ?? 0;
       const sizeBytes = STREAM_OVERHEAD_BYTES + name.length;
-      stream = { name, texts: [], timesMs: [], beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream, sizeBytes };
+      stream = { name, texts: [], timesMs: [], beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream, jobKey: undefined, sizeBytes };
       this.#streams.set(name, stream);
       this.#sizeBytes += sizeBytes;
     }
-    const addedBytes = sizeOfTexts(texts);
+    let addedBytes = sizeOfTexts(texts);
     stream.texts.push(...texts);
     stream.timesMs.push(...timesMs);
     stream.streamSeq = streamSeq;
     stream.isClosed = isClosed;
     stream.wantsStream = wantsStream;
+    if (stream.jobKey === undefined) {
+      // A marker may outlast the erasure of its job.
+      stream.jobKey = isMarker(stream) ? null : row.jobKey;
+      addedBytes += stream.jobKey?.length ?? 0;
+    }
     stream.sizeBytes += addedBytes;
     this.#sizeBytes += addedBytes;
   }
@@ -200,6 +206,7 @@ export class InlineStreams implements StateTable {
 }
 
 /** Returns the row that holds the whole stream. */
-export function toRow({ name, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineStream): InlineRecordsRow {
-  return { kind: "records", name, from: 0, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream };
+export function toRow(stream: InlineStream): InlineRecordsRow {
+  const { name, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream, jobKey } = stream;
+  return { kind: "records", name, from: 0, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream, jobKey };
 }

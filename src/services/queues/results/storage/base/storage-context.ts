@@ -13,7 +13,7 @@ export const UNWRITTEN_BYTES_MAX = MIB;
 export interface StorageContext
   extends Pick<
     QueueContext,
-    "queueId" | "clock" | "state" | "cluster" | "warnings" | "ended" | "nowMs" | "store" | "write" | "inBackground"
+    "queueId" | "clock" | "state" | "cluster" | "records" | "warnings" | "ended" | "nowMs" | "store" | "write" | "inBackground"
   > {
   readonly metadata: Metadata;
 }

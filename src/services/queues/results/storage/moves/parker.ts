@@ -11,6 +11,7 @@
  * - One call of `park` runs at a time, so every pack before the stored end of the stream (`ParkingProgress.end`) is either in the
  *   state's index or unused, and a trim cannot remove a pack that is about to be indexed.
  */
+import { TurnsByName } from "../../../../../lib/async/turns-by-name.ts";
 import { KIB, MIB } from "../../../../../lib/units.ts";
 import type { InlineStream } from "../../../state/job-streams/inline-streams.ts";
 import { keyOfName } from "../base/job-stream-names.ts";
@@ -27,6 +28,8 @@ const PACK_BYTES = 32 * KIB;
 const APPEND_BYTES = MIB / 2;
 
 export class Parker {
+  readonly #appends = new TurnsByName();
+
   constructor(
     private readonly context: StorageContext,
     private readonly spiller: Spiller,
@@ -41,7 +44,14 @@ export class Parker {
     await cluster.ensure(parkedStreamName(queueId), undefined, null, { isSettlement: true });
     // Split twice: into appends, and each append into packs. The filter is lazy, so it sees what has changed during earlier appends.
     const parkable = streams.values().filter((inline) => this.#mayPark(inline));
-    for (const part of splitBySize(parkable, APPEND_BYTES)) await this.#append([...splitBySize(part, PACK_BYTES)]);
+    await this.#appends.run("", async () => {
+      for (const part of splitBySize(parkable, APPEND_BYTES)) await this.#append([...splitBySize(part, PACK_BYTES)]);
+    });
+  }
+
+  /** Resolves once the packs that are being appended are stored, or have failed. */
+  catchUp(): Promise<void> {
+    return this.#appends.catchUp("");
   }
 
   async #append(packs: readonly (readonly InlineStream[])[]): Promise<void> {

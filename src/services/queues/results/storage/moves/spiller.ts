@@ -60,6 +60,8 @@ export function firstRowOf({ state, nowMs }: StorageContext, name: string): Inli
 export class Spiller {
   /** A lock for each name, which is held during a move. */
   readonly #locks = new TurnsByName();
+  /** Resolves once the state says that the queue has had a real stream. */
+  #firstOwnStream = Promise.resolve();
 
   constructor(
     private readonly context: StorageContext,
@@ -121,6 +123,17 @@ export class Spiller {
     return this.#locks.run(name, () => this.#bringBackInline(name));
   }
 
+  /** Await it before a real stream is created or appended to. From then on, an erasure must also search the records of deleted streams. */
+  noteOwnStream(): Promise<void> {
+    const { state, store } = this.context;
+    if (state.config.hasNoOwnStreams === true) {
+      const { hasNoOwnStreams: _, ...config } = state.config;
+      state.configure(config);
+      this.#firstOwnStream = store();
+    }
+    return this.#firstOwnStream;
+  }
+
   /** Whether the real stream exists, and no other place has the records. A marker, which is an output without events, does not count. */
   #isSpilled(name: string): boolean {
     const inline = this.context.state.inlineStreams.find(name);
@@ -154,8 +167,8 @@ export class Spiller {
     // Only the outputs of ended jobs are packed, so the lookup is skipped for a job that can still run.
     const copy = isUnfinished ? null : await this.packs.find(origin);
     if (copy === null) return;
-    const { texts, timesMs, ttlSeconds } = copy;
-    state.inlineStreams.change({ ...firstRowOf(this.context, name), texts, timesMs, ttlSeconds, isClosed: true });
+    const { texts, timesMs, ttlSeconds, jobKey } = copy;
+    state.inlineStreams.change({ ...firstRowOf(this.context, name), texts, timesMs, ttlSeconds, jobKey, isClosed: true });
   }
 
   async #spillRecords(inline: InlineStream): Promise<void> {
@@ -165,8 +178,9 @@ export class Spiller {
     // after the last record and has no texts therefore leaves the records as they are.
     if (!inline.wantsStream)
       state.inlineStreams.change({ ...toRow(inline), from: texts.length, texts: [], timesMs: [], wantsStream: true });
-    await store();
+    await Promise.all([this.noteOwnStream(), store()]);
     await this.own.createFrom(inline);
+    state.ownStreamKeys.set(name, inline.jobKey);
     state.inlineStreams.change({ kind: "spilled", name, createdBy: this.#currentCommandPosition() });
     await store();
   }
@@ -183,6 +197,7 @@ export class Spiller {
       state.inlineStreams.change({ ...first, wantsStream: true });
       write();
     }
+    await this.noteOwnStream();
     await this.own.createEmpty(name, inline?.ttlSeconds ?? first.ttlSeconds);
     if (state.inlineStreams.find(name)?.wantsStream === true) state.inlineStreams.change({ kind: "dropped", name });
   }

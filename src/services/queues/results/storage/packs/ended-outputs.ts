@@ -16,12 +16,12 @@ import type { EndedOutput } from "./pack-planner.ts";
 export function* endedOutputsOf(state: QueueState): Generator<EndedOutput> {
   const hasEntry = entryFinderOf(state);
   for (const inline of state.inlineStreams.all()) {
-    const { name, texts, timesMs, ttlSeconds, isClosed } = inline;
+    const { name, texts, timesMs, ttlSeconds, isClosed, jobKey } = inline;
     const origin = isClosed ? parseOutputName(name)?.origin : undefined;
     if (origin === undefined || ttlSeconds === null) continue;
     // The output of a redriven child is kept because its parent knows only that the child died, and may ask for its result much later.
     const isNeeded = !isMarker(inline) && (hasEntry(origin) || state.redrivenChildren.parentOf(origin) !== undefined);
-    if (!isNeeded) yield { origin, texts, timesMs, inline, ttlSeconds };
+    if (!isNeeded) yield { origin, texts, timesMs, jobKey, inline, ttlSeconds };
   }
 }
 

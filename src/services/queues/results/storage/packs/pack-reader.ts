@@ -41,7 +41,7 @@ export class PackReader {
   async find(origin: JobOrigin): Promise<PackedCopy | null> {
     for (const ttlSeconds of this.context.state.packIndex.ttls) {
       const block = { ttlSeconds, segmentId: origin.segmentId, block: blockOf(origin) };
-      for await (const pack of this.#chainOf(block, (each) => nextPackFor(each, origin.offset))) {
+      for await (const pack of this.chainOf(block, (each) => nextPackFor(each, origin.offset))) {
         const job = pack.jobs.find((each) => isSameOrigin(each.origin, origin));
         if (job === undefined) continue;
         if (job.eventCount > 0) return { ...pack.outputOf(job), ttlSeconds, packedAtMs: pack.packedAtMs };
@@ -59,7 +59,7 @@ export class PackReader {
     for (const ttlSeconds of this.context.state.packIndex.ttls) {
       // Only the newest pack with a job counts. If that has a marker, the job is seen but not listed, which hides its older copies.
       const seen = new Set<string>();
-      for await (const pack of this.#chainOf({ ttlSeconds, segmentId, block })) {
+      for await (const pack of this.chainOf({ ttlSeconds, segmentId, block })) {
         packCount += 1;
         for (const { origin, eventCount } of pack.jobs) {
           // The job's reference, without a queue's prefix, serves as a key.
@@ -77,12 +77,15 @@ export class PackReader {
    * any pack that was appended just before a crash, and to which nothing points.
    */
   async *newestFirst(): AsyncGenerator<Pack> {
-    const { state, cluster, queueId } = this.context;
+    const { state, metadata, cluster, queueId } = this.context;
     // Merges the streams of all TTLs. This list has each stream's newest pack that has not been yielded yet, with the newest of all last.
-    const newestOfEachStream: { readonly ttlSeconds: number; readonly offset: number; readonly pack: Pack }[] = [];
+    const newestOfEachStream: { readonly ttlSeconds: number; readonly pack: Pack }[] = [];
     const readBefore = async (ttlSeconds: number, end: number): Promise<void> => {
-      const pack = await this.#read(ttlSeconds, end - 1);
-      if (pack !== null) newestOfEachStream.push({ ttlSeconds, offset: end - 1, pack });
+      const startOffset = metadata.view.streamByName(packStreamName(queueId, ttlSeconds))?.startOffset ?? end;
+      let pack: Pack | null = null;
+      // An erasure leaves gaps.
+      for (let offset = end - 1; pack === null && offset >= startOffset; offset--) pack = await this.read(ttlSeconds, offset);
+      if (pack !== null) newestOfEachStream.push({ ttlSeconds, pack });
       newestOfEachStream.sort((left, right) => left.pack.packedAtMs - right.pack.packedAtMs);
     };
     for (const ttlSeconds of state.packIndex.ttls) {
@@ -91,13 +94,13 @@ export class PackReader {
     }
     for (let newest = newestOfEachStream.pop(); newest !== undefined; newest = newestOfEachStream.pop()) {
       yield newest.pack;
-      await readBefore(newest.ttlSeconds, newest.offset);
+      await readBefore(newest.ttlSeconds, newest.pack.offset);
     }
   }
 
   /** Resolves with null if the block has no pack, or if all have been trimmed. */
   async newestOf(block: PackBlock): Promise<Pack | null> {
-    for await (const pack of this.#chainOf(block)) return pack;
+    for await (const pack of this.chainOf(block)) return pack;
     return null;
   }
 
@@ -105,9 +108,9 @@ export class PackReader {
    * Yields the packs of a block, newest first. `nextOf` returns the offset of the pack to read after a given one, or null to stop. By
    * default that is the previous pack, whereas `find` skips those that lack its job.
    */
-  async *#chainOf(block: PackBlock, nextOf = (pack: Pack): number | null => pack.previous): AsyncGenerator<Pack> {
+  async *chainOf(block: PackBlock, nextOf = (pack: Pack): number | null => pack.previous): AsyncGenerator<Pack> {
     for (let offset = this.context.state.packIndex.newestPackOf(block); offset !== null; ) {
-      const pack = await this.#read(block.ttlSeconds, offset);
+      const pack = await this.read(block.ttlSeconds, offset);
       if (pack === null) return;
       // A pack must belong to this block, and its link must lead to an earlier offset, or the loop might never end.
       if (pack.segmentId !== block.segmentId || pack.block !== block.block || (nextOf(pack) ?? -1) >= offset) {
@@ -119,8 +122,14 @@ export class PackReader {
     }
   }
 
-  /** Resolves with null if the pack has been trimmed. */
-  #read(ttlSeconds: number, offset: number): Promise<Pack | null> {
-    return this.#cache.read(packStreamName(this.context.queueId, ttlSeconds), offset);
+  /** Resolves with null if the pack has been trimmed or erased, or has expired. */
+  async read(ttlSeconds: number, offset: number): Promise<Pack | null> {
+    const { metadata, queueId, nowMs } = this.context;
+    const name = packStreamName(queueId, ttlSeconds);
+    const pack = await this.#cache.read(name, offset);
+    if (pack?.firstPackedAtMs === undefined) return pack;
+    // Retention goes by the time of the record, and so removes a pack that an erasure has moved too late.
+    const retentionMs = metadata.view.streamByName(name)?.settings.retention?.ms ?? Number.POSITIVE_INFINITY;
+    return nowMs() - pack.firstPackedAtMs > retentionMs ? null : pack;
   }
 }

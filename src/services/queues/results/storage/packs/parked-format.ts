@@ -10,19 +10,20 @@
  *
  * Each inner list is one job's output or steps: the name that its own stream would have, its records as JSON texts, and the time of each
  * record. Then come its TTL (null for steps), the latest sequence value of its writer (by which a repeated append is recognized), and 1 if
- * it is closed.
+ * it is closed. Last comes the job's key, or 0 if it has none, unless that is unknown (`state/format/job-key.ts`).
  *
  * A job that is parked several times has copies in several packs, and only the copy to which the queue's state points counts.
  */
 import type { NewRecord, StoredRecord } from "../../../../../engine/records/record.ts";
 import { decodeStateRecord, encodeStateRecord } from "../../../../coordination/state-log.ts";
+import { decodeJobKey, encodeJobKey, type JobKeyColumn } from "../../../state/format/job-key.ts";
 import type { InlineRecordsRow } from "../../../state/format/record.ts";
 
 export const PARKED_STREAM_PREFIX = "parked ";
 
 const PARKED_PACK_VERSION = 1;
 
-export type ParkedCopy = Pick<InlineRecordsRow, "name" | "texts" | "timesMs" | "ttlSeconds" | "streamSeq" | "isClosed">;
+export type ParkedCopy = Pick<InlineRecordsRow, "name" | "texts" | "timesMs" | "ttlSeconds" | "streamSeq" | "isClosed" | "jobKey">;
 
 /** A decoded pack. The key is the `name` of each copy. */
 export type ParkedPack = ReadonlyMap<string, ParkedCopy>;
@@ -34,6 +35,7 @@ type StoredStream = [
   ttlSeconds: number | null,
   streamSeq: string | null,
   isClosed: 0 | 1,
+  ...JobKeyColumn,
 ];
 
 /** The name ends with "-0" because the cleanup after a queue's delete expects a hyphen and a number, as the queue's other streams have. */
@@ -42,8 +44,8 @@ export function parkedStreamName(queueId: number): string {
 }
 
 export function encodeParkedPack(copies: readonly ParkedCopy[]): NewRecord {
-  const streams = copies.map(({ name, texts, timesMs, ttlSeconds, streamSeq, isClosed }): StoredStream => {
-    return [name, texts, timesMs, ttlSeconds, streamSeq, isClosed ? 1 : 0];
+  const streams = copies.map(({ name, texts, timesMs, ttlSeconds, streamSeq, isClosed, jobKey }): StoredStream => {
+    return [name, texts, timesMs, ttlSeconds, streamSeq, isClosed ? 1 : 0, ...encodeJobKey(jobKey)];
   });
   return { key: null, headers: [], body: encodeStateRecord(PARKED_PACK_VERSION, { streams }) };
 }
@@ -52,8 +54,8 @@ export function encodeParkedPack(copies: readonly ParkedCopy[]): NewRecord {
 export function decodeParkedPack({ offset, body }: StoredRecord, streamName: string): ParkedPack {
   const { streams } = decodeStateRecord<{ streams: StoredStream[] }>(PARKED_PACK_VERSION, body, `record ${offset} of ${streamName}`);
   const pack = new Map<string, ParkedCopy>();
-  for (const [name, texts, timesMs, ttlSeconds, streamSeq, isClosed] of streams) {
-    pack.set(name, { name, texts, timesMs, ttlSeconds, streamSeq, isClosed: isClosed === 1 });
+  for (const [name, texts, timesMs, ttlSeconds, streamSeq, isClosed, jobKey] of streams) {
+    pack.set(name, { name, texts, timesMs, ttlSeconds, streamSeq, isClosed: isClosed === 1, jobKey: decodeJobKey(jobKey) });
   }
   return pack;
 }

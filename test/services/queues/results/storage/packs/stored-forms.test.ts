@@ -145,3 +145,27 @@ test("a pack of parked records of a later version is refused", () => {
   const record = { offset: 3, body: Buffer.from('{"version":2}') };
   expect(() => decodeParkedPack(record, "parked c-0")).toThrow("record 3 of parked c-0 has version 2");
 });
+
+test("a job's key is pinned in each place, and differs from having none and from being unknown", () => {
+  const keys = ["ann\xff", null, undefined];
+  const record = { inline: keys.map((jobKey) => ({ ...RECORDS, texts: [], timesMs: [], jobKey })) };
+  const row = '[0,"/a/output/c-0-1-5",1,[],[],7,300,"2-3",1,0';
+  const ownStreamKeys = [{ name: "steps c-0-4-5", jobKey: "ann" }];
+  const golden = `{"version":10,"inline":[${row},"annÿ"],${row},0],${row}]],"ownStreamKeys":[["steps c-0-4-5","ann"]]}`;
+  expect(textOf({ ...record, ownStreamKeys })).toBe(golden);
+  expect(QUEUE_RECORD.decode(JSON.parse(golden)).inline.map(({ jobKey }) => jobKey)).toEqual(keys);
+  expect(load([...load([{ ownStreamKeys }]).ownStreamKeys.snapshot()]).ownStreamKeys.find("steps c-0-4-5")).toBe("ann");
+
+  const outputs = keys.map((jobKey, offset) => ({ origin: { segmentId: 0, offset, timestampMs: 5 }, texts: ["7"], timesMs: [6], jobKey }));
+  const { body } = encodePack({ segmentId: 0, block: 0, previous: null, firstPackedAtMs: 8 }, outputs);
+  const jobs = '[[0,5,[1],"annÿ"],[1,5,[1],0],[2,5,[1]]]';
+  expect(Buffer.from(body).toString()).toBe(`{"version":1,"segmentId":0,"block":0,"previous":null,"firstPackedAtMs":8,"jobs":${jobs}}\n7\n7\n7\n`);
+  const pack = decodePack({ offset: 18, timestampMs: 9, body }, "results c-300");
+  expect([pack.packedAtMs, ...pack.jobs.map(({ jobKey }) => jobKey)]).toEqual([8, ...keys]);
+
+  const copies = keys.map((jobKey, at) => ({ name: `s${at}`, texts: [], timesMs: [], ttlSeconds: null, streamSeq: null, jobKey }));
+  const parked = encodeParkedPack(copies).body;
+  const streams = '[["s0",[],[],null,null,0,"annÿ"],["s1",[],[],null,null,0,0],["s2",[],[],null,null,0]]';
+  expect(Buffer.from(parked).toString()).toBe(`{"version":1,"streams":${streams}}`);
+  expect(Array.from(decodeParkedPack({ offset: 3, body: parked }, "parked c-0").values(), ({ jobKey }) => jobKey)).toEqual(keys);
+});
