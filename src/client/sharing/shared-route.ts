@@ -17,7 +17,7 @@ import {
 import { printWarning } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
-import { type Append, entryBytesMax } from "./append.ts";
+import { type Append, entryBytesMax, entryPathOf } from "./append.ts";
 
 /** After a refusal, the proxy's rules may change. */
 const PROBE_AFTER_REFUSAL_MS = 60_000;
@@ -143,6 +143,6 @@ function isRefusal(error: unknown): boolean {
 function encodeAppends(appends: readonly Append[]): Uint8Array<ArrayBuffer> {
   const out = new ByteWriter(appends.reduce((sum, append) => sum + entryBytesMax(append), 1));
   out.u8(MANY_APPENDS_VERSION);
-  for (const append of appends) writeAppendEntry(out, append.path, append.records, append);
+  for (const append of appends) writeAppendEntry(out, entryPathOf(append), append.records, append);
   return out.written() as Uint8Array<ArrayBuffer>;
 }

@@ -1,6 +1,7 @@
 /** An append to a topic over the Pico protocol: the request, its response, and where each record went. */
 
-import { partitionOf } from "../../domain/key-hash.ts";
+import { hashKey, partitionOf } from "../../domain/key-hash.ts";
+import type { NewRecord } from "../../engine/records/record.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
 import { malformed } from "../core/errors/stream-error.ts";
@@ -9,6 +10,7 @@ import type { ProducerStamp } from "../core/stream/stream-handle.ts";
 import { parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
 import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
 import type { HttpResponse } from "../http/transport.ts";
+import type { Acknowledgement } from "../sharing/shared-appends.ts";
 
 /** The acknowledgement of an append to a topic, with the segments that its records went to. */
 export interface TopicAppendResult {
@@ -57,6 +59,30 @@ export function readTopicAppend(response: HttpResponse): TopicAppendResult {
     isClosed: readFlag(headers, NAMES.closed),
     version: readNumber(headers, NAMES.topicVersion),
   };
+}
+
+/** Gives the same result whether or not the append has shared its request. Throws `malformed_answer`. */
+export function readAcknowledgement(ack: Acknowledgement): TopicAppendResult {
+  if ("headers" in ack) return readTopicAppend(ack);
+  if ("parts" in ack) {
+    const parts = ack.parts.filter(isObject).map(readPart);
+    const reported = parts.length === 1 ? parts.map((part) => ({ ...part, range: null })) : parts;
+    return { parts: reported, isDuplicate: false, isClosed: false, version: ack.version };
+  }
+  const [start, next, timestampMs, isClosed] = ack;
+  return { parts: [{ segment: 0, start, next, timestampMs, range: null }], isDuplicate: false, isClosed, version: null };
+}
+
+/** Returns null unless all records have a key with the same hash. */
+export function commonKeyHash(records: readonly NewRecord[]): number | null {
+  let common: number | null = null;
+  for (const { key } of records) {
+    if (key === null) return null;
+    const hash = hashKey(key);
+    if (common !== null && hash !== common) return null;
+    common = hash;
+  }
+  return common;
 }
 
 function readOnlyPart(headers: Headers): TopicAppendPart {

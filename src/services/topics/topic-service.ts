@@ -90,9 +90,24 @@ export interface StoredPart extends HashRange {
   readonly indexes?: readonly number[];
 }
 
-export type TopicAppendResult =
+export interface StoredParts {
+  readonly kind: "stored";
+  readonly topic: TopicEntry;
+  readonly parts: readonly StoredPart[];
+}
+
+export type TopicAppendResult = RouteElsewhere | StoredParts;
+
+/** Whether an append can be stored by this node alone, and without a wait. */
+export type AppendPlan =
+  /** Call `append` immediately. It then behaves as `TopicService.append` does. */
+  | { readonly kind: "here"; readonly append: () => Promise<StoredParts> }
+  /** All records belong to one segment, and its owner would route them in the same way. */
   | RouteElsewhere
-  | { readonly kind: "stored"; readonly topic: TopicEntry; readonly parts: readonly StoredPart[] };
+  /** This node would have to pass records on. */
+  | { readonly kind: "relayed" }
+  /** A segment is being opened, moved or sealed, or is closed. */
+  | { readonly kind: "waiting" };
 
 /** `position` is that of an earlier page. */
 export type TopicStart = "start" | "tail" | SincePosition | LastPosition | { readonly position: string };
@@ -201,6 +216,8 @@ export interface TopicService {
    * and a permanent one has the detail `isPartial`.
    */
   append(request: TopicAppendRequest): Promise<TopicAppendResult>;
+  /** Routes an append without a producer, and stores nothing yet. */
+  planAppend(topic: TopicEntry, records: NewRecords, listener: ListenerKind): AppendPlan;
   /** Throws `offset_gone`, with the detail `position` to continue from, if records after the given position are trimmed. */
   read(request: TopicReadRequest): Promise<TopicPage>;
   /**

@@ -5,6 +5,7 @@ import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { PartlyStoredError } from "../../../services/topics/partly-stored.ts";
 import { isServerFailure, type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
+import { describePartsByField } from "../codec/stored-parts.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
 import { withRepeatStatus } from "../routes/framework/repeats.ts";
@@ -13,7 +14,6 @@ import { allowedMethods, findRoute } from "../routes/table.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { ACCEPTED_ENCODINGS } from "../server/request-decoder.ts";
 import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
-import { describePartsByField } from "./stored-parts.ts";
 
 const SETTING_HEADERS = settingHeaderList(PICO_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, If-Range, Range, Last-Event-ID, Pico-Create, Pico-Content-Type, Pico-Files, Pico-Key, Pico-Event-Time, Pico-Delay-Ms, Pico-Message-Id, Pico-Priority, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;

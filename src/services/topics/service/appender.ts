@@ -11,6 +11,7 @@
 import { HASH_SPACE, hashKey, hashKeyless, partitionOf, rangeIndexOf } from "../../../domain/key-hash.ts";
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
+import { assert } from "../../../lib/assert.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { isPicoError, nodeStopping, PicoError } from "../../../lib/errors.ts";
@@ -22,13 +23,14 @@ import type { SegmentDetails, TopicEntry } from "../../../metadata/state/topic-e
 import { requireClient } from "../../ownership/client-gone.ts";
 import type { RequestHolds } from "../../ownership/request-holds.ts";
 import { Reroutes } from "../../ownership/reroutes.ts";
-import type { RouteElsewhere, Router } from "../../ownership/router.ts";
+import type { ListenerKind, RouteElsewhere, Router } from "../../ownership/router.ts";
+import type { Streams } from "../../streams/service/streams.ts";
 import { checkKeys } from "../../streams/sessions/key-rule.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import { PartlyFencedError, PartlyStoredError } from "../partly-stored.ts";
 import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 import type { AppendPart } from "../segments/messages.ts";
-import type { StoredPart, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
+import type { AppendPlan, StoredPart, StoredParts, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
 import { findSenderParts } from "./sender-parts.ts";
 
 export interface TopicAppenderDeps {
@@ -38,6 +40,7 @@ export interface TopicAppenderDeps {
   readonly router: Router;
   readonly holds: Pick<RequestHolds, "begin">;
   readonly dispatcher: Dispatcher;
+  readonly streams: Pick<Streams, "takesAppendNow">;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -73,14 +76,33 @@ export class TopicAppender {
 
   constructor(private readonly deps: TopicAppenderDeps) {}
 
-  async append(request: TopicAppendRequest): Promise<TopicAppendResult> {
+  async append(request: TopicAppendRequest, hashes?: readonly number[]): Promise<TopicAppendResult> {
     if (this.#drained !== null) throw nodeStopping();
     this.#inFlightCount += 1;
     try {
-      return await this.#append(request);
+      return await this.#append(request, hashes ?? this.#hashesOf(request));
     } finally {
       this.#finishOne();
     }
+  }
+
+  plan(topic: TopicEntry, records: NewRecords, listener: ListenerKind): AppendPlan {
+    const { router, streams } = this.deps;
+    const request = { name: topic.name, records, producer: null, partitionCount: null, mimeType: null, listener, mayRedirect: false };
+    // The append must use these, because keyless records get a random one.
+    const hashes = this.#hashesOf(request);
+    const assignments = this.assign(topic, topic.scaling === null ? topic.active.length : null, hashes, null, false);
+    for (const { entry } of assignments) {
+      const route = router.route(entry.name, listener);
+      if (route instanceof Promise) {
+        // The append that waits is routed again, and reports any error.
+        route.catch(() => {});
+        return { kind: "waiting" };
+      }
+      if (route.kind === "elsewhere") return assignments.length === 1 && isRepeatable(request) ? route : { kind: "relayed" };
+      if (route.kind === "unavailable" || !streams.takesAppendNow(entry.name)) return { kind: "waiting" };
+    }
+    return { kind: "here", append: () => this.append(request, hashes).then(requireStored) };
   }
 
   /** Rejects new appends, and waits for those in flight for a limited time. Parts from other nodes are still served. */
@@ -95,10 +117,9 @@ export class TopicAppender {
     if (this.#inFlightCount === 0) this.#drained?.abort();
   }
 
-  async #append(request: TopicAppendRequest): Promise<TopicAppendResult> {
+  async #append(request: TopicAppendRequest, hashes: readonly number[]): Promise<TopicAppendResult> {
     const { clock, metadata, dispatcher, stopping } = this.deps;
     const { name, records, mimeType, listener, isGapless = false, listsIndexes = false } = request;
-    const hashes = this.#hashesOf(request);
     let topic = requireTopic(metadata.view, name);
     // Checked here too, so that no partition takes a part of a request that another one rejects.
     const missingKey = isCompacted(topic.settings) ? checkKeys(name, records) : null;
@@ -296,6 +317,11 @@ export class TopicAppender {
     const route = await this.deps.router.route(name, listener);
     return route.kind === "elsewhere" && this.deps.metadata.view.streamById(streamId)?.segment?.seal === null ? route : null;
   }
+}
+
+function requireStored(result: TopicAppendResult): StoredParts {
+  assert(result.kind === "stored", "an append that may not be redirected has returned a route");
+  return result;
 }
 
 function canRouteOver(topic: TopicEntry, partitionCount: number): boolean {

@@ -80,6 +80,7 @@ export class Topics implements TopicService {
   readonly close: TopicService["close"];
   readonly delete: TopicService["delete"];
   readonly append: TopicService["append"];
+  readonly planAppend: TopicService["planAppend"];
   readonly read: TopicService["read"];
   readonly wait: TopicService["wait"];
   readonly findReady: TopicService["findReady"];
@@ -116,6 +117,7 @@ export class Topics implements TopicService {
     this.close = (name) => lifecycle.close(name);
     this.delete = (name) => lifecycle.delete(name);
     this.append = (request) => appender.append(request);
+    this.planAppend = (topic, records, listener) => appender.plan(topic, records, listener);
     this.read = (request) => reader.read(request);
     this.wait = (page, listener, timeoutMs, signal) => waits.wait(page, listener, timeoutMs, signal);
     this.findReady = (request) => findReadySegments({ clock, view, dispatcher, waits, permits }, request);
