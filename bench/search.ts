@@ -1,11 +1,12 @@
 /**
  * How long a search of a whole topic takes, and what it does to the latency of appends.
  *
- *   bun bench/search.ts [--records 1000000] [--rounds 4] [--source]
+ *   bun bench/search.ts [--records 1000000] [--rounds 4] [--source] [--checkout DIRECTORY] [--cpu-only]
  *
- * The node is restarted after the records are written, so it reads them from its data objects.
+ * The node is restarted after the records are written, so it reads them from its data objects. The CPU time is that of rounds without
+ * appends, after one that warms the node up. `--checkout` measures another checkout, and `--cpu-only` leaves out the latencies.
  */
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { PicoClient } from "../src/client/index.ts";
 import { describeMachine } from "./lib/machine.ts";
@@ -26,12 +27,14 @@ const { values } = parseArgs({
     records: { type: "string", default: "1000000" },
     rounds: { type: "string", default: "4" },
     source: { type: "boolean", default: false },
+    checkout: { type: "string", default: join(import.meta.dir, "..") },
+    "cpu-only": { type: "boolean", default: false },
   },
 });
 const [recordCount, rounds] = [Number(values.records), Number(values.rounds)];
 for (const line of describeMachine()) console.log(line);
 const directory = makeTempDirectory();
-const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source, flags: [] });
+const subject = ourServer({ id: "pico", checkout: resolve(values.checkout), fromSource: values.source, flags: [] });
 const prepared = await subject.prepare(join(directory, "data"));
 const client = new PicoClient({ url: prepared.endpoints.pico ?? "" });
 let server = await ServerProcess.start(prepared, join(directory, "log"));
@@ -43,14 +46,13 @@ try {
   await server.stop();
   server = await ServerProcess.start(prepared, join(directory, "log"));
   await client.stream("/probe").create();
-  await appendP99During(Bun.sleep(QUIET_MS));
-  const rows = [["filter", "s", "CPU s", "append p99 ms", "quiet p99 ms", "x quiet"]];
+  const withLatencies = !values["cpu-only"];
+  if (withLatencies) await appendP99During(Bun.sleep(QUIET_MS));
+  const rows = [["filter", "s", "CPU s", ...(withLatencies ? ["append p99 ms", "quiet p99 ms", "x quiet"] : [])]];
   for (const [name, value] of Object.entries(FILTERS)) {
-    const quietMs = await appendP99During(Bun.sleep(QUIET_MS));
-    const [startMs, startCpu] = [performance.now(), server.cpuSeconds()];
-    const busyMs = await appendP99During(search(`${name}=${encodeURIComponent(value)}`));
-    const seconds = [(performance.now() - startMs) / 1000, server.cpuSeconds() - startCpu].map((total) => total / rounds);
-    rows.push([name, ...[...seconds, busyMs, quietMs, busyMs / quietMs].map((figure) => figure.toFixed(2))]);
+    const query = `${name}=${encodeURIComponent(value)}`;
+    const figures = [...(await measureSeconds(query)), ...(withLatencies ? await measureLatencies(query) : [])];
+    rows.push([name, ...figures.map((figure) => figure.toFixed(2))]);
   }
   console.log(`\n${recordCount} records of ${RECORD_BYTES} B\n\n${renderTable(rows)}`);
 } finally {
@@ -65,8 +67,23 @@ function order(id: number) {
   return { key: `order-${id}`, headers: [{ name: "trace", value: String(id) }], body };
 }
 
-async function search(query: string): Promise<void> {
-  for (let round = 0; round < rounds; round++) {
+/** Returns the time of one search, and the node's CPU time. */
+async function measureSeconds(query: string): Promise<number[]> {
+  await search(query, 1);
+  const startMs = performance.now();
+  const startCpu = server.cpuSeconds();
+  await search(query, rounds);
+  return [(performance.now() - startMs) / 1000 / rounds, (server.cpuSeconds() - startCpu) / rounds];
+}
+
+async function measureLatencies(query: string): Promise<number[]> {
+  const quietMs = await appendP99During(Bun.sleep(QUIET_MS));
+  const busyMs = await appendP99During(search(query, rounds));
+  return [busyMs, quietMs, busyMs / quietMs];
+}
+
+async function search(query: string, roundCount: number): Promise<void> {
+  for (let round = 0; round < roundCount; round++) {
     let page = { next: "" as string | null, searched: 0, records: [] };
     let matchCount = 0;
     while (page.next !== null) {

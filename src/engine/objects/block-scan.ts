@@ -5,8 +5,9 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { checksum64 } from "../../lib/checksum.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
-import { DIRECTORY_ENTRY_BYTES, type IndexEntry, isCompressed, PART_COUNT_BYTES } from "./format.ts";
+import { DIRECTORY_ENTRY_BYTES, type IndexEntry, isCompressed, PART_COUNT_BYTES, partCountOf } from "./format.ts";
 import { corrupt, type ScanSource } from "./scan-source.ts";
 
 /** One stream's part of a block. */
@@ -136,6 +137,7 @@ export class BlockScan {
     const { block } = this;
     block.partAt += 1;
     if (block.partAt < block.parts.length) return;
+    if (this.object.deps.freesBlocks === true && isCompressed(block.entry)) freeBuffer(block.bytes);
     this.#block = null;
     this.#at += 1;
   }
@@ -203,7 +205,7 @@ export class BlockScan {
 
 /** Decodes a block's directory. Throws `corrupt` if it is malformed. */
 function partsOf(block: Uint8Array, what: string): readonly BlockPart[] {
-  const count = block.length < PART_COUNT_BYTES ? 0 : readU32(block, block.length - PART_COUNT_BYTES);
+  const count = partCountOf(block);
   const directoryStart = block.length - PART_COUNT_BYTES - count * DIRECTORY_ENTRY_BYTES;
   if (count < 1 || directoryStart < 0) throw corrupt(what, "a block without a directory");
   const parts: BlockPart[] = [];

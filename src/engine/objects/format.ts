@@ -78,6 +78,11 @@ export function isCompressed({ length, logicalLength }: IndexEntry): boolean {
   return logicalLength !== length;
 }
 
+/** The number of streams in a decompressed block, or 0 if it is too short to say. */
+export function partCountOf(block: Uint8Array): number {
+  return block.length < PART_COUNT_BYTES ? 0 : readU32(block, block.length - PART_COUNT_BYTES);
+}
+
 export function indexEntryBytes(version: number): number {
   return version < COMPRESSION_VERSION ? SHORT_INDEX_ENTRY_BYTES : INDEX_ENTRY_BYTES_MAX;
 }
@@ -217,7 +222,7 @@ export function encodeIndexEntry(out: ByteWriter, entry: IndexEntry, version: nu
 
 /** Finds a stream's part in a block, or returns null if it has none. Throws `corrupt` if the directory is malformed. */
 export function findPart(block: Uint8Array, streamId: number, what: string): { readonly start: number; readonly end: number } | null {
-  const count = block.length < PART_COUNT_BYTES ? -1 : readU32(block, block.length - PART_COUNT_BYTES);
+  const count = partCountOf(block);
   const directoryStart = block.length - PART_COUNT_BYTES - count * DIRECTORY_ENTRY_BYTES;
   if (count < 1 || directoryStart < 0) throw new PicoError("corrupt", `${what}: a block without a directory`, { where: what });
   const low = findInDirectory(block, directoryStart, count, streamId);

@@ -22,6 +22,11 @@ export interface ScanDeps {
   readonly onRead: (bytes: number) => void;
   /** Gets buffers of record blocks that the scan no longer needs. Batches that it returned earlier may still refer to them. */
   readonly releaseRecords?: (window: Uint8Array) => void;
+  /**
+   * Frees each decompressed block as the scan moves past it, so that the next one reuses its memory. The caller must then copy whatever it
+   * keeps of a batch before it advances. @default false
+   */
+  readonly freesBlocks?: boolean;
 }
 
 /** The store does not have the object. */

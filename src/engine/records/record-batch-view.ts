@@ -420,7 +420,16 @@ export class RecordCursor {
     return length === 0 ? null : this.#bytes(length - 1);
   }
 
+  /** Most have one byte. Without the loop, this is small enough to be inlined. */
   #varint(): number {
+    const at = this.#at;
+    const byte = this.batch.bytes[at] ?? 0x80;
+    if (byte >= 0x80 || at >= this.batch.bodiesStart) return this.#longVarint();
+    this.#at = at + 1;
+    return byte;
+  }
+
+  #longVarint(): number {
     const { bytes, bodiesStart } = this.batch;
     let value = 0;
     let scale = 1;

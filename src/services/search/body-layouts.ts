@@ -3,7 +3,7 @@
  *
  * A body's layout is its JSON without the strings, numbers, booleans and nulls that are values. Once `FieldFinder` has read a body, a
  * regular expression is derived from it that matches exactly the valid JSON of that layout, and captures the values in the places where
- * the finder had found them. That is about four times as fast as the finder.
+ * the finder had found them. That is about three times as fast as the finder.
  *
  * Invariants: a body that matches is valid JSON, and has its fields in the same places as the sample. Every pattern can match a text in
  * only one way, so it takes linear time. Any other body is left to the finder.
@@ -13,9 +13,10 @@ import { KIB } from "../../lib/units.ts";
 
 const SPACE = String.raw`[ \t\r\n]*`;
 const PLAIN_TEXT = String.raw`[^"\\\0-\x1f]*`;
-const STRING = String.raw`"${PLAIN_TEXT}(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})${PLAIN_TEXT})*"`;
+const ESCAPED_STRING = String.raw`"${PLAIN_TEXT}(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})${PLAIN_TEXT})+"`;
 const NUMBER = String.raw`-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?`;
-const SCALAR = `(?:${STRING}|${NUMBER}|true|false|null)`;
+/** A string without escapes has a choice of its own, which is faster. */
+const SCALAR = `(?:"${PLAIN_TEXT}"|${NUMBER}|true|false|null|${ESCAPED_STRING})`;
 /** The names, scalars and brackets of valid JSON. */
 const TOKEN = /"(?:[^"\\]|\\.)*"|[\w.+-]+|[[\]{}]/g;
 

@@ -65,7 +65,8 @@ function numberComparison(condition: Condition): Comparison | null {
     const isString = json[0] === '"';
     if (isTextForStrings && isString) return byText(json);
     const field = unquote(json);
-    const rounded = numberOf(field);
+    // A number of JSON needs no check of its form.
+    const rounded = startsWithDigit(json) ? Number(json) : numberOf(field);
     if (rounded === wanted) return isString || isDecoded ? compareDigits(field, text) : compareNumbers(field, text);
     if (!Number.isNaN(rounded)) return rounded - wanted;
     const isText = field === value || VERSION.test(field) || (isYear && STARTS_WITH_YEAR.test(field));
@@ -105,6 +106,11 @@ function almostNumberComparison(condition: Condition): Comparison | null {
 function textComparison({ value, isQuoted }: Condition): Comparison {
   const wanted = isQuoted ? null : toBoolean(value);
   return { order: wanted === null ? textOrder(value) : booleanOrder(wanted, value), misfitOf: () => null };
+}
+
+function startsWithDigit(json: string): boolean {
+  const first = json.charAt(0);
+  return first >= "0" && first <= "9";
 }
 
 function isEquality({ operator }: Condition): boolean {

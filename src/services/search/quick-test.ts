@@ -14,7 +14,7 @@ import { STEP_BYTES } from "./byte-search.ts";
 import type { Verdict } from "./condition-evaluator.ts";
 import { Occurrences } from "./occurrences.ts";
 import { type OmissionReason, omissionOfKey } from "./omissions.ts";
-import { compileSearchChoice, type PieceSearch } from "./piece-search.ts";
+import { bufferOf, compileSearchChoice, type PieceSearch } from "./piece-search.ts";
 import { both, type FilterParts, type FilterResult, lenientDecoder, resultWithoutReading, resultWithoutText } from "./record-filter.ts";
 
 /** Decoding cannot pause, so the bodies of a larger batch are decoded one by one. */
@@ -88,8 +88,8 @@ export class QuickTest {
   /** Decoding the bodies of a batch at once is faster than one by one. Only ASCII keeps their positions. */
   #decode({ bytes, bodiesStart, end: bodiesEnd }: RecordBatchView, start: number, end: number): string {
     if (this.#asciiBodies === undefined) {
-      const bodies = bytes.subarray(bodiesStart, bodiesEnd);
-      this.#asciiBodies = bodies.length <= DECODED_BYTES_MAX && isAscii(bodies) ? lenientDecoder.decode(bodies) : null;
+      const bodies = bufferOf(bytes, bodiesStart, bodiesEnd);
+      this.#asciiBodies = bodies.length <= DECODED_BYTES_MAX && isAscii(bodies) ? bodies.toString("latin1") : null;
     }
     return this.#asciiBodies?.slice(start - bodiesStart, end - bodiesStart) ?? lenientDecoder.decode(bytes.subarray(start, end));
   }

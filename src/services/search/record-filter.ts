@@ -65,14 +65,14 @@ export interface RecordFilter {
 export function compileFilter(terms: FilterTerms): RecordFilter {
   const parts = partsOf(terms);
   const { keys, headers, text, conditions } = parts;
-  const containsText = compileTextSearch(text);
+  const containsText = text === "" ? null : compileTextSearch(text);
   function* filter(record: FilteredRecord): Steps<FilterResult> {
     const body = record.bodyWithTypes ?? record.body ?? NO_BYTES;
     if (keys !== null && !keys.some((key) => isEqual(record.key, key))) return "mismatch";
     for (const { name, value } of headers) {
       if (!record.headers.some((header) => header.name === name && (value === null || isEqual(header.value, value)))) return "mismatch";
     }
-    if (text !== "" && !(yield* containsText(record))) return resultWithoutText(body, 0, body.length);
+    if (containsText !== null && !(yield* containsText(record))) return resultWithoutText(body, 0, body.length);
     if (conditions.tests.length === 0) return "match";
     const unread = resultWithoutReading(body, 0, body.length) ?? conditions.read(lenientDecoder.decode(body), record.isDecoded);
     if (unread !== null) return unread;

@@ -5,7 +5,8 @@
 
 import { hashKey, partitionOf } from "../../domain/key-hash.ts";
 import { librdkafkaPartitionOf } from "../../domain/librdkafka-partition.ts";
-import type { StoredRecord } from "../../engine/records/record.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { copyRecord, type StoredRecord } from "../../engine/records/record.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -23,7 +24,7 @@ import type { Schemas } from "../schemas/schemas.ts";
 import { isTypePath } from "../schemas/type-names.ts";
 import { withoutEndedJobErrors } from "../streams/ended-job-errors.ts";
 import { withoutOutputErrors } from "../streams/output-errors.ts";
-import { notFound, type StreamService } from "../streams/stream-service.ts";
+import { notFound, type ReadPage, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
 import { decodeForFilter } from "./decoded-record.ts";
 import { compileJobBodyTest, JOB_BODY_EXPLANATIONS } from "./job-bodies.ts";
@@ -46,12 +47,13 @@ const PAGE_BYTES = MIB;
 const RECORD_COST_BYTES = 128;
 /** What the quick test of a record costs in a step, as a share of what the filter costs. */
 const QUICK_SHARE = 1 / 16;
-const QUICK_SHARE_WITH_CONDITIONS = 1 / 2;
+const QUICK_SHARE_WITH_CONDITIONS = 1 / 3;
 /** Above every segment id. It is added to the ranks of the segments that are less likely to have the key. */
 const RANK_STEP = 2 ** 32;
 
 export interface SearchDeps extends OwnerCallsDeps {
   readonly metadata: ClusterStreamsDeps["metadata"];
+  readonly engine: Pick<Engine, "buffers">;
   readonly streams: Pick<StreamService, "read">;
   readonly cluster: Pick<ClusterStreams, "exists" | "knownTails">;
   readonly schemas: Pick<Schemas, "lookUpFor">;
@@ -200,13 +202,20 @@ export class Search {
     return new RecordDecoder(framedPartsOf(settings), this.deps.schemas.lookUpFor(segment?.topicId ?? streamId));
   }
 
-  /** Filters one page. */
-  *#scan(entry: StreamEntry, { terms, sinceMs, untilMs, offset, end, bytesMax, matchesMax, hidesErrors }: ScanRequest): Job<Scan> {
+  /** Reads and filters one page. Its memory is then released, so the matches are copies. */
+  *#scan(entry: StreamEntry, request: ScanRequest): Job<Scan> {
+    const { sinceMs, offset, end, bytesMax, hidesErrors } = request;
+    const loan = this.deps.engine.buffers.openLoan();
     const isStart = end === 0 || offset < entry.startOffset;
     const from = !isStart ? offset : sinceMs === null ? "start" : { sinceMs };
-    const stored = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
+    const stored = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true, loan }));
     const withoutErrors = isJobOutput(this.deps.metadata.view, entry) ? withoutOutputErrors : withoutEndedJobErrors;
-    const page = hidesErrors === true ? withoutErrors.page(stored) : stored;
+    const scan = yield* this.#filter(entry, hidesErrors === true ? withoutErrors.page(stored) : stored, request);
+    loan.release();
+    return scan;
+  }
+
+  *#filter(entry: StreamEntry, page: ReadPage, { terms, untilMs, end, matchesMax }: ScanRequest): Job<Scan> {
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const omissions: OmissionCounts = {};
     const scan: Scan = { ...range, matches: [], skipped: 0, omissions, readBytes: 0, matchBytes: 0 };
@@ -229,7 +238,7 @@ export class Search {
         if (untilMs !== null && cursor.timestampMs >= untilMs) return { ...scan, next: cursor.offset, end: cursor.offset };
         if (scan.matches.length === matchesMax) return { ...scan, next: cursor.offset };
         scan.readBytes += cursor.sizeBytes;
-        stepBytes += Math.ceil((RECORD_COST_BYTES + cursor.sizeBytes) * quickShare);
+        stepBytes += (RECORD_COST_BYTES + cursor.sizeBytes) * quickShare;
         if (stepBytes >= STEP_BYTES) {
           stepBytes = 0;
           yield;
@@ -250,7 +259,7 @@ export class Search {
         const decoded = decodeForFilter(record, decoder, needsTypes);
         const result = yield* filter(decoded);
         if (result === "match") {
-          scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record });
+          scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record: copyRecord(record) });
           scan.matchBytes += cursor.sizeBytes;
         } else {
           const { key, headers, body, hasDecodingProblem, isKeyFramedByHeader, isBodyFramedByHeader } = decoded;
