@@ -31,6 +31,10 @@ export interface JobCounts {
   readonly failed: number;
   /** How far back the queue really remembers ids. It is below `deduplicationMs` if they do not all fit. */
   readonly deduplicationKeptMs: number;
+  /**
+   * About when the oldest of the kept jobs has ended. That is less than `keepFinishedMs` ago if they do not all fit. Absent if there are none.
+   */
+  readonly keptSinceMs?: number;
   /** The ids and unique names that were forgotten early, since the queue was last loaded. */
   readonly forgottenIds: number;
   /** Why the queue cannot take new jobs, or store dead letters or finished jobs, or null if it can. */

@@ -23,6 +23,7 @@ const QUEUE_SETTING_NAMES: Readonly<Record<keyof QueueSettings, true>> = {
   deduplicationMs: true,
   historyMax: true,
   finishedJobs: true,
+  keepFinishedMs: true,
   outputTtlMs: true,
   hideErrors: true,
   concurrencyMax: true,

@@ -8,6 +8,7 @@ import type { Core } from "../core/delivery/wiring.ts";
 import { hasCreatedSource, isTrimStated, trimsSource } from "../core/trim-rule.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
 import type { QueueDescription, QueueInfo, QueueMemory } from "../definitions/queue-service.ts";
+import type { Finished } from "../finished/wiring.ts";
 import { listPauses } from "../keys/pauses.ts";
 import type { QueueState } from "../state/state.ts";
 import type { Trimming } from "../trimming/wiring.ts";
@@ -21,7 +22,13 @@ const KEY_OPENS_SOON_MS = 60_000;
 /** The part of a description that `countJobs` works out. */
 type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId" | "lastReceiveAtMs" | "coordinatedSinceMs">;
 
-type Features = { readonly core: Core; readonly deadLetters: DeadLetters; readonly trimming: Trimming; readonly workflows: Workflows };
+interface Features {
+  readonly core: Core;
+  readonly deadLetters: DeadLetters;
+  readonly finished: Finished;
+  readonly trimming: Trimming;
+  readonly workflows: Workflows;
+}
 
 export function infoOf(context: Core["context"]): QueueInfo {
   const { config } = context.state;
@@ -43,11 +50,20 @@ export async function describeQueue(queue: Features, tasks: TaskList, metadata: 
   await refreshView(metadata);
   // Ingest some of the backlog first. That drops duplicates and finds delayed jobs, which would otherwise all count as ready.
   await Promise.all([core.intake.lookAhead("show"), core.fairReading.catchUp()]);
+  const keptSinceMs = await queue.finished.kept.findOldestEndMs();
   const counts = await countJobs(queue);
   const slowestReader = await trimming.slowestReader.findSlowestReader(trimming.trimmer.activeLags);
   const stalled = tasks.stall ?? core.intake.failure;
   const nodeId = metadata.registration?.nodeId ?? 0;
-  return { ...infoOf(core.context), ...counts, ...core.receivers.activity, slowestReader, stalled, nodeId };
+  return {
+    ...infoOf(core.context),
+    ...counts,
+    ...core.receivers.activity,
+    ...(keptSinceMs !== undefined && { keptSinceMs }),
+    slowestReader,
+    stalled,
+    nodeId,
+  };
 }
 
 /** Returns how many jobs and ids the queue holds in memory. Asking does not count as use, so it keeps no queue in memory. */

@@ -16,7 +16,7 @@ test("a record has the job's key, own headers, body, result and last error, with
   await settled(stage.jobs.report(ref, { receipt, seq: null, isStart: false, progress: [], result: "1.10" }));
   await stage.settle({ ack: [receipt] });
   const [record] = await stage.records();
-  expect([Buffer.from(record.key).toString(), record.headers.map(({ name }) => name)]).toEqual(["shop", ["trace"]]);
+  expect([Buffer.from(record.key).toString(), record.headers.map(({ name }) => name)]).toEqual(["shop", ["trace", "pico-origins"]]);
   const times = `"sentAtMs":${first.record.timestampMs},"startedAtMs":${first.firstReceivedAtMs},"endedAtMs":${first.firstReceivedAtMs + 500}`;
   expect(Buffer.from(record.body).toString()).toBe(
     `{"queue":"jobs","ref":"${ref}","outcome":"succeeded","attempts":2,${times},"error":"busy","id":"order-1","parent":"p-0-1-2",` +

@@ -4,7 +4,7 @@ import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
 import type { NewStep } from "../../../../src/services/queues/definitions/queue-service.ts";
-import { WorkflowSummaries } from "../../../../src/services/queues/finished/workflow-summaries.ts";
+import { FinishedSteps } from "../../../../src/services/queues/finished/finished-steps.ts";
 import { JobStreams } from "../../../../src/services/queues/results/storage/job-streams.ts";
 import { FinishedRows } from "../../../../src/services/queues/state/ended/finished-rows.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
@@ -319,9 +319,10 @@ test("a batch that an older node has begun omits its summaries if they would not
   stage.failAppends();
   await stage.run(...Array(300).fill("flow"));
   await stage.letAppend();
-  using _exists = spyOn(WorkflowSummaries.prototype, "existsFor").mockReturnValue(true);
-  using _reads = spyOn(WorkflowSummaries.prototype, "read").mockResolvedValue({
-    steps: [{ type: "step", name: "n".repeat(16_000), atMs: 0 }],
+  using _exists = spyOn(FinishedSteps.prototype, "existFor").mockReturnValue(true);
+  using _reads = spyOn(FinishedSteps.prototype, "read").mockResolvedValue({
+    copy: undefined,
+    summary: { steps: [{ type: "step", name: "n".repeat(16_000), atMs: 0 }] },
   });
   await stage.crash();
   expect(await summaries(stage)).toEqual(Array(300).fill("succeeded …"));

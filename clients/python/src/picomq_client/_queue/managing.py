@@ -43,6 +43,7 @@ class ManagingMethods(QueueBase):
             key_rate_max: The most deliveries of one key in any `key_rate_period`.
             key_rate_period: 1 s by default.
             history_max: For how many jobs of each outcome the queue remembers how they ended, 1,000 by default.
+            keep_finished: How long a finished job that had an id, steps or an output can be looked up, a day by default. 0 keeps none.
             output_ttl: The progress and result of a job that has ended expire after this long without use, a day by default.
             hide_errors: Hides errors in the output streams of jobs from those who may not view the queue. True by default.
             source: The stream or topic that holds the jobs, `/{name}` by default.

@@ -38,6 +38,7 @@ class QueueSettings:
     key_rate_max: int | None = field(default=None, metadata=LIMIT)
     key_rate_period: float = field(default=1, metadata=DURATION)
     history_max: int = 1000
+    keep_finished: float = field(default=86_400, metadata=DURATION)
     output_ttl: float = field(default=86_400, metadata=DURATION)
     hide_errors: bool = True
     source: str = field(default="", metadata=STREAM)
@@ -68,6 +69,7 @@ class QueueSettingsInput(TypedDict, total=False):
     key_rate_max: int | float | None
     key_rate_period: Seconds | None
     history_max: int | None
+    keep_finished: Seconds | None
     output_ttl: Seconds | None
     hide_errors: bool | None
     source: str | None
@@ -99,6 +101,8 @@ def encode_settings(given: Mapping[str, object], *, none_removes: bool) -> Docum
 
 
 def read_settings(status: Document) -> QueueSettings:
+    # A server of release 0.11.0 keeps no finished jobs, and lacks that setting.
+    status = {"keepFinishedMs": 0, **status}
     return QueueSettings(**{setting.name: setting.decode(status[name]) for name, setting in BY_SERVER_NAME.items()})
 
 

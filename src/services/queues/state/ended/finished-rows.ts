@@ -1,5 +1,5 @@
 /**
- * The outbox for a queue's stream of finished jobs (the setting `finishedJobs`).
+ * The outbox for a queue's streams of finished jobs: that of the setting `finishedJobs`, and that of its kept jobs.
  *
  * A job is added in the same write that ends it, and removed once `finished/appender.ts` has appended it to that stream. Only its position
  * and its outcome are kept here. The appender reads the body from the source, so that record must not be removed until then.
@@ -20,6 +20,7 @@
 
 import type { Run } from "../../../../engine/cleaning/offset-runs.ts";
 import { assert } from "../../../../lib/assert.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { FinishedProgress, FinishedRow, QueueRecord, SummaryRow } from "../format/record.ts";
 import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 import { KeptSummaries } from "./kept-summaries.ts";
@@ -100,6 +101,14 @@ export class FinishedRows implements StateTable {
   isBehind(nowMs: number): boolean {
     const [oldest] = this.#rows;
     return oldest !== undefined && nowMs - oldest.endedAtMs > BEHIND_MS;
+  }
+
+  /** Returns false if no ending waits whose job was sent here, or was first sent here. */
+  mayHave({ timestampMs, offset }: JobOrigin): boolean {
+    return this.#rows.some(({ origin, firstOrigin, count }) => {
+      if (origin === null || firstOrigin?.timestampMs === timestampMs) return true;
+      return origin.timestampMs === timestampMs && origin.offset <= offset && offset < origin.offset + count;
+    });
   }
 
   /** Adds jobs that have just ended. It merges them into the last row if it can, and otherwise keeps `row` and sets its `sequence`. */

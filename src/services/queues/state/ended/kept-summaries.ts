@@ -1,9 +1,8 @@
 /**
- * Keeps a summary of a job's steps after the steps have been deleted.
+ * Remembers the steps that have been deleted while their job's ending still waits for a stream of finished jobs (`finished/finished-steps.ts`).
  *
- * Steps are the saved results of the parts of a workflow. With the setting `finishedJobs`, the queue appends a record to a stream of
- * finished jobs for each job that ends, and that record includes a summary of the job's steps. It may be appended after the steps have been
- * deleted, so the summary waits here until then. The code in `finished/` builds and reads the summaries.
+ * Usually a row has no text, and only says that the job had steps. It has their summary if a repair after a restore has rebuilt that, or if
+ * release 0.11.0 has stored the row.
  *
  * `FinishedRows` gives each ended job a sequence number, and appends the jobs in that order. A summary's `neededBelow` is a number above
  * that of its job, so the summary can go once all jobs below it have been appended.
@@ -15,26 +14,17 @@ import type { SummaryRow } from "../format/record.ts";
 const ROW_OVERHEAD_BYTES = 150;
 const SNAPSHOT_PART_BYTES = MIB;
 
-export function sizeOfSummary(text: string | null): number {
+function sizeOfSummary(text: string | null): number {
   return ROW_OVERHEAD_BYTES + Buffer.byteLength(text ?? "");
 }
 
 export class KeptSummaries {
   /** By the name of the job's stream of steps, in the order of `neededBelow`. */
   readonly #rows = new Map<string, SummaryRow>();
-  #sizeBytes = 0;
   #added: SummaryRow[] = [];
 
   get size(): number {
     return this.#rows.size;
-  }
-
-  /**
-   * The size of the rows that have a text. A row's text is null if there was no room for it. Such a row is not counted here, but against
-   * the queue's limit of jobs in memory (`core/capacity.ts`).
-   */
-  get sizeBytes(): number {
-    return this.#sizeBytes;
   }
 
   get hasChanges(): boolean {
@@ -54,7 +44,6 @@ export class KeptSummaries {
   /** Replaces all rows with stored ones, which may be repeated and in any order. */
   rebuildFrom(storedRows: readonly SummaryRow[]): void {
     this.#rows.clear();
-    this.#sizeBytes = 0;
     for (const row of storedRows.toSorted((left, right) => left.neededBelow - right.neededBelow)) this.#put(row);
   }
 
@@ -62,7 +51,7 @@ export class KeptSummaries {
   forgetUnneeded(firstSequence: number): void {
     for (const { name, neededBelow } of this.#rows.values()) {
       if (neededBelow > firstSequence) return;
-      this.#remove(name);
+      this.#rows.delete(name);
     }
   }
 
@@ -88,15 +77,9 @@ export class KeptSummaries {
     return parts;
   }
 
+  /** A row that replaces another goes to the end of the order. */
   #put(row: SummaryRow): void {
-    this.#remove(row.name);
+    this.#rows.delete(row.name);
     this.#rows.set(row.name, row);
-    if (row.text !== null) this.#sizeBytes += sizeOfSummary(row.text);
-  }
-
-  #remove(name: string): void {
-    const text = this.#rows.get(name)?.text ?? null;
-    if (text !== null) this.#sizeBytes -= sizeOfSummary(text);
-    this.#rows.delete(name);
   }
 }

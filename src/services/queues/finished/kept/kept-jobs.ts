@@ -1,0 +1,156 @@
+/**
+ * Looks up and lists a queue's kept jobs. With the setting `keepFinishedMs`, a queue keeps each job that has an id, steps or an output, and
+ * that succeeds, is cancelled or is taken as a message. A dead job has its dead letter instead, and a duplicate its original.
+ *
+ * The jobs are the records of a hidden stream (`kept-format.ts`), in the order of their endings. They get there in the same batches as the
+ * records of the setting `finishedJobs` (`../appender.ts`). The first batch creates the stream, retention bounds its age and its size, and it
+ * is deleted after its queue. An erasure may leave gaps in it.
+ *
+ * A result is not copied. It stays in the job's output, so it goes when that expires or is discarded.
+ */
+import type { StoredRecord } from "../../../../engine/records/record.ts";
+import { equalBytes, utf8Encoder } from "../../../../lib/bytes.ts";
+import { MIB } from "../../../../lib/units.ts";
+import type { StreamEntry } from "../../../../metadata/state/entries.ts";
+import { isSameOrigin, type JobOrigin } from "../../../../wire/jobs.ts";
+import { parsePageCursor, type QueueContext } from "../../core/context.ts";
+import { keptStreamName } from "../../definitions/kept-stream-names.ts";
+import type { KeptJob, KeptListRequest, KeptPage, StepListOptions, StepPage } from "../../definitions/queue-service.ts";
+import { firstOriginOf } from "../../definitions/record-headers.ts";
+import { hashOfId, hashOfOrigin } from "./index-page.ts";
+import { fromKeptRecord, keptIdOf, stepsOfKeptRecord } from "./kept-format.ts";
+import type { KeptIndex } from "./kept-index.ts";
+import { listCopiedSteps } from "./kept-steps.ts";
+
+/** A page of the index gets its time from the owner of its stream, whose clock may be behind that of the source's owner. */
+const CLOCK_SKEW_MS = 60_000;
+
+interface Found {
+  readonly job: KeptJob;
+  readonly stored: StoredRecord;
+}
+
+export class KeptJobs {
+  /** The first record at this trim point of the stream. */
+  #oldest: { readonly streamId: number; readonly startOffset: number; readonly timestampMs: number } | null = null;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly appender: { flush(): Promise<unknown> },
+    private readonly index: KeptIndex,
+  ) {}
+
+  /** Null while the queue has kept no job. */
+  get #stream(): StreamEntry | null {
+    const { state, view, queueId } = this.context;
+    return state.keepsFinishedJobs ? view.streamByName(keptStreamName(queueId)) : null;
+  }
+
+  /** Retention removes records a little late, so the jobs that have ended before this time are hidden. */
+  get #expiredBeforeMs(): number {
+    return this.context.nowMs() - this.context.state.config.settings.keepFinishedMs;
+  }
+
+  /** Also finds a job by where it was first sent, if a redrive has moved it. */
+  async findByOrigin(origin: JobOrigin): Promise<KeptJob | null> {
+    return (await this.#findByOrigin(origin))?.job ?? null;
+  }
+
+  /** Returns the job that has ended last among those with this id. */
+  async findById(id: string): Promise<KeptJob | null> {
+    if (!this.context.state.keepsFinishedJobs) return null;
+    await this.appender.flush();
+    const wanted = utf8Encoder.encode(id);
+    const hasId = ({ record }: KeptJob): boolean => {
+      const keptId = keptIdOf(record);
+      return keptId !== null && equalBytes(keptId, wanted);
+    };
+    return (await this.#find(hashOfId(wanted), 0, hasId))?.job ?? null;
+  }
+
+  /** Returns null if the job is not kept. As in an unfinished workflow, a message has the steps of the job that has taken it. */
+  async listSteps(origin: JobOrigin, from: number, pageBytes = MIB, { withMarks = false }: StepListOptions = {}): Promise<StepPage | null> {
+    let found = await this.#findByOrigin(origin);
+    if (found?.job.takenBy !== undefined) found = await this.#findByOrigin(found.job.takenBy);
+    if (found === null) return null;
+    const page = listCopiedSteps(stepsOfKeptRecord(found.stored), from, pageBytes, withMarks);
+    return found.job.stepsOmitted === true ? { ...page, stepsOmitted: true } : page;
+  }
+
+  async #findByOrigin(origin: JobOrigin): Promise<Found | null> {
+    const { state, queue } = this.context;
+    if (!state.keepsFinishedJobs) return null;
+    // Clients that poll for the ends of their jobs would otherwise make each batch small.
+    if (state.finished.mayHave(origin)) await this.appender.flush();
+    const isMatch = (job: KeptJob): boolean =>
+      isSameOrigin(job.origin, origin) || isSameOrigin(firstOriginOf(queue, job.record) ?? job.origin, origin);
+    return this.#find(hashOfOrigin(origin), origin.timestampMs - CLOCK_SKEW_MS, isMatch);
+  }
+
+  async #find(hash: number, sinceMs: number, isMatch: (job: KeptJob) => boolean): Promise<Found | null> {
+    const stream = this.#stream;
+    if (stream === null) return null;
+    for await (const offset of this.index.findOffsets(stream, hash, sinceMs)) {
+      const stored = await this.context.records.loadOne({ streamId: stream.streamId, offset });
+      const job = stored === null ? null : fromKeptRecord(stored);
+      if (stored !== null && job !== null && isMatch(job)) return job.endedAtMs < this.#expiredBeforeMs ? null : { job, stored };
+    }
+    return null;
+  }
+
+  /** Returns one page, which may be short or empty and still have a `next`. A cursor names the offset at which the page begins or ends. */
+  async list({ cursor, limit, order, sinceMs = 0 }: KeptListRequest): Promise<KeptPage> {
+    const { cluster, records } = this.context;
+    const [cursorStreamId, cursorOffset] = parsePageCursor(cursor);
+    if (cursor === null) await this.appender.flush();
+    const stream = this.#stream;
+    if (stream === null || (cursor !== null && cursorStreamId !== stream.streamId)) return { jobs: [], next: null };
+    const { streamId, startOffset } = stream;
+    const fromMs = Math.max(sinceMs, this.#expiredBeforeMs);
+    const tail = await records.tailOf(streamId);
+    const toPage = (stored: readonly StoredRecord[], nextOffset: number | null): KeptPage => ({
+      jobs: stored.flatMap((record) => fromKeptRecord(record) ?? []).filter(({ endedAtMs }) => endedAtMs >= fromMs),
+      next: nextOffset === null ? null : `${streamId}-${nextOffset}`,
+    });
+
+    if (order === "newest") {
+      const to = cursor === null ? tail : Math.min(tail, cursorOffset);
+      const { from, stored } = await this.#readBefore(stream, to, limit);
+      const hasOlder = from > startOffset && (stored[0]?.timestampMs ?? fromMs) >= fromMs - CLOCK_SKEW_MS;
+      return toPage(stored.toReversed(), hasOlder ? from : null);
+    }
+    const starts =
+      cursor === null ? await cluster.knownTails([streamId], { sinceMs: Math.max(0, Math.floor(fromMs) - CLOCK_SKEW_MS) }) : null;
+    const from = Math.max(startOffset, starts?.get(streamId) ?? cursorOffset);
+    const to = Math.min(tail, from + limit);
+    const page = await records.readRange(streamId, from, to);
+    const next = Math.min(page.next, to);
+    return toPage(
+      page.records.filter(({ offset }) => offset < to),
+      next < tail ? next : null,
+    );
+  }
+
+  /** Reads the last records below `to`, as many as one read returns, and at most `limit`. */
+  async #readBefore({ streamId, startOffset }: StreamEntry, to: number, limit: number) {
+    for (let from = Math.max(startOffset, to - limit); ; ) {
+      const page = await this.context.records.readRange(streamId, from, to);
+      if (page.next >= to) return { from, stored: page.records.filter(({ offset }) => offset < to) };
+      // The records are too large for one read. So ask for as many as this one has returned, or for half, whichever is fewer.
+      from = to - Math.min(page.next - from, Math.ceil((to - from) / 2));
+    }
+  }
+
+  /** Returns about when the oldest kept job has ended, or undefined if there is none, or that cannot be read now. */
+  async findOldestEndMs(): Promise<number | undefined> {
+    const stream = this.#stream;
+    if (stream === null) return undefined;
+    const { streamId, startOffset } = stream;
+    if (this.#oldest?.streamId !== streamId || this.#oldest.startOffset !== startOffset) {
+      const timestampMs = (await this.context.cluster.timestampsAt(new Map([[streamId, startOffset]]))).get(streamId);
+      if (timestampMs === undefined) return undefined;
+      this.#oldest = { streamId, startOffset, timestampMs };
+    }
+    return Math.max(this.#oldest.timestampMs, Math.floor(this.#expiredBeforeMs));
+  }
+}
