@@ -1,8 +1,9 @@
-/** Finds the streams that an erasure affects, and updates their marks when it has rewritten their records or is given up. */
+/** Finds the streams that an erasure affects, and updates their marks when it has rewritten their records. */
 import { STREAM_IDS_PER_RESERVATION } from "../../domain/limits.ts";
 import type { ErasureEnd } from "../commands/erasure-commands.ts";
 import type { StreamEntry } from "../state/entries.ts";
-import { type Erasure, isBeingErased } from "../state/erasure.ts";
+import type { Erasure } from "../state/erasure.ts";
+import { runningTargetsOf } from "../state/erasure-requests.ts";
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
 import { streamsOfScope, tableExportOf } from "./table-scope.ts";
@@ -34,14 +35,22 @@ export function deletedSourcesOf(view: View, entry: StreamEntry): ErasureEnd[] {
   return sources;
 }
 
-/** Returns a function for the offset below which an affected stream can get gaps. */
-export function endsOf({ target, sources }: Pick<Erasure, "target" | "sources">): (entry: StreamEntry) => number {
-  const ends = new Map([...(target?.ends ?? []), ...sources].map(({ streamId, endOffset }) => [streamId, endOffset]));
+/** Returns a function for the offset below which an affected stream can get gaps from the scope's latest erasure. */
+export function endsOf(view: View, scopeId: number, { sources }: Pick<Erasure, "sources">): (entry: StreamEntry) => number {
+  const ends = new Map<number, number>();
+  const raise = (streamId: number, endOffset: number): void => {
+    ends.set(streamId, Math.max(ends.get(streamId) ?? 0, endOffset));
+  };
+  for (const target of runningTargetsOf(tableExportOf(view, scopeId))) {
+    for (const { streamId, endOffset } of target.ends) raise(streamId, endOffset);
+    for (const { streamId, to } of target.ranges) raise(streamId, to);
+  }
+  for (const { streamId, endOffset } of sources) raise(streamId, endOffset);
   return ({ streamId, fork }) => Math.max(ends.get(streamId) ?? 0, fork?.offset ?? 0);
 }
 
 export function renewGenerations(state: MetadataState, scopeId: number, erasure: Erasure): void {
-  const endOf = endsOf(erasure);
+  const endOf = endsOf(state, scopeId, erasure);
   // The view's own order depends on whether it was loaded from a snapshot, and every node must assign the same ids.
   const entries = streamsAffectedBy(state, scopeId, erasure).sort((left, right) => left.streamId - right.streamId);
   const firstId = state.counters.nextStreamId;
@@ -52,14 +61,4 @@ export function renewGenerations(state: MetadataState, scopeId: number, erasure:
     const endOffset = Math.max(entry.erased.endOffset, endOf(entry));
     state.putStream({ ...entry, erased: { isRunning: false, endOffset, generation: firstId + at } });
   }
-}
-
-/** Gives up the erasure of a scope that is about to be deleted. Its forks outlive it, and may have lost records already. */
-export function abandonErasure(state: MetadataState, scopeId: number): void {
-  const before = tableExportOf(state, scopeId);
-  if (before === null || !isBeingErased(before)) return;
-  if (before.erasure?.stage === "records") renewGenerations(state, scopeId, before.erasure);
-  const { erasure: _, ...scope } = tableExportOf(state, scopeId) ?? before;
-  if ("topicId" in scope) state.putTopic(scope);
-  else state.putStream(scope);
 }

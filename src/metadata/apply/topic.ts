@@ -22,7 +22,7 @@ import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topi
 import type { View } from "../state/view.ts";
 import { isSegment } from "../tables/topic-table.ts";
 import type { ApplyContext } from "./context.ts";
-import { abandonErasure } from "./erased-streams.ts";
+import { abandonErasures } from "./further-erasures.ts";
 import { dropStream, releaseTopic } from "./removal.ts";
 import { areFreeIds, isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 import { splitTableExport } from "./table-scope.ts";
@@ -97,7 +97,8 @@ export function applyConfigureTopic({ state }: ApplyContext, command: CommandOf<
 }
 
 /** Repeating a mark succeeds and changes nothing. */
-export function applyMarkTopic({ state }: ApplyContext, command: CommandOf<"mark_topic">): Outcome {
+export function applyMarkTopic(context: ApplyContext, command: CommandOf<"mark_topic">): Outcome {
+  const { state } = context;
   const topic = state.topics.byId(command.topicId);
   if (topic === null || (topic.status === "deleting" && command.mark === "close")) return rejected("unknown_stream");
   if (command.mark === "close") {
@@ -106,7 +107,7 @@ export function applyMarkTopic({ state }: ApplyContext, command: CommandOf<"mark
   }
   if (isProtected(topic.settings)) return rejected("protected");
   if (preventsDelete(topic)) return rejected("erasing");
-  abandonErasure(state, topic.topicId);
+  abandonErasures(context, topic.topicId);
   state.putTopic({ ...(state.topics.byId(topic.topicId) ?? topic), status: "deleting" });
   return done();
 }

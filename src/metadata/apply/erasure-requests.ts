@@ -1,0 +1,164 @@
+/**
+ * Stores the requests for erasures, and starts one erasure for all that wait.
+ *
+ * Invariants:
+ * - An erasure starts only when the previous one has nothing left but to wait for the store. So those waits overlap.
+ * - A request is removed only once it is gone, with its further requests. So one that is missing is gone.
+ * - The id that the status shows changes only when every request is gone.
+ */
+import type { Outcome } from "../commands/command.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
+import {
+  type ErasureRequest,
+  type ErasureRequests,
+  type ErasureScope,
+  isBeingErased,
+  isWithoutRequests,
+  runningErasuresOf,
+  unfinishedRequestsOf,
+} from "../state/erasure.ts";
+import { KEYS_ONLY } from "../state/erasure-requests.ts";
+import { progressFinder } from "../state/request-progress.ts";
+import type { View } from "../state/view.ts";
+import type { ApplyContext } from "./context.ts";
+import { beginErasure, canRewrite, changeRequests, isCurrentStage, postponeExpiry, refuseErasure, withLowerEnds } from "./erasure.ts";
+import { changeTableExport, tableExportOf } from "./table-scope.ts";
+
+/** These limits are part of the command version. The first two are for the requests whose keys are still stored. */
+export const UNFINISHED_REQUESTS_MAX = 2000;
+export const UNFINISHED_KEYS_MAX = 100_000;
+/** A request that is gone stays this long after it was stored, so that its client gets the final counts. */
+const GONE_REQUEST_KEPT_MS = 3_600_000;
+const GONE_REQUESTS_MAX = 2000;
+/** At a minute each, this still lets an erasure start every second. */
+const EARLIER_ERASURES_MAX = 64;
+
+export type NewRequest = Pick<ErasureRequest, "leader" | "isUnreadable" | "keyCount" | "target">;
+
+/** Returns the `requestId`. If too many wait, the rejection `erasing` has the `erasureId` that the status shows. */
+export function applyRequestErasure(context: ApplyContext, command: CommandOf<"request_erasure">): Outcome {
+  const { state, atMs } = context;
+  const { scopeId, keyCount, target: keys, queueIds } = command;
+  const refusal = refuseErasure(state, scopeId);
+  if (refusal !== null) return refusal;
+  const { list = [], shownId = 0, lastRequestId = 0 } = tableExportOf(state, scopeId)?.erasureRequests ?? {};
+  const unfinished = list.filter(({ leader, target }) => leader === null && target !== null);
+  const keysInAll = unfinished.reduce((sum, request) => sum + request.keyCount, keyCount);
+  if (unfinished.length >= UNFINISHED_REQUESTS_MAX || keysInAll > UNFINISHED_KEYS_MAX) return rejected("erasing", { erasureId: shownId });
+  const target = { ...KEYS_ONLY, keys, requestedAtMs: atMs, queueIds };
+  addRequests(context, scopeId, [{ leader: null, isUnreadable: false, keyCount, target }]);
+  return done({ requestId: lastRequestId + 1 });
+}
+
+/** Stores the requests, and starts an erasure for them if the scope has no other. */
+export function addRequests(context: ApplyContext, scopeId: number, requests: readonly NewRequest[]): void {
+  const { state, atMs } = context;
+  const scope = tableExportOf(state, scopeId) ?? {};
+  const before = withoutOldRequests(context, scopeId, scope);
+  const added = requests.map((request, at): ErasureRequest => {
+    const requestId = before.lastRequestId + at + 1;
+    return { ...request, requestId, storedAtMs: atMs, erasureId: null, recordCount: 0, payloadPeriod: null };
+  });
+  const erasureRequests = { ...before, lastRequestId: before.lastRequestId + added.length, list: [...before.list, ...added] };
+  changeTableExport(state, scopeId, { erasureRequests });
+  if (!isBeingErased(scope)) applyStartWaitingErasures(context, { type: "start_waiting_erasures", scopeId });
+}
+
+/** Returns what the scope stores before it gets another request. */
+function withoutOldRequests({ state, index, atMs }: ApplyContext, scopeId: number, scope: ErasureScope): ErasureRequests {
+  const { erasure, erasureRequests: stored } = scope;
+  if (stored === undefined) {
+    const isJoined = erasure !== undefined && isBeingErased(scope);
+    const shown = isJoined ? { shownId: erasure.id, shownSinceMs: erasure.startedAtMs } : { shownId: index, shownSinceMs: atMs };
+    return { ...shown, firstShownRequestId: 1, lastRequestId: 0, list: [], earlier: [], followings: [], payloadFailure: "" };
+  }
+  const progressOf = progressFinder(scopeId, (id) => tableExportOf(state, id));
+  const gone = stored.list.filter((request) => progressOf(request).stage === "done");
+  // Nobody asks for the counts of a further request.
+  const kept = gone.filter(({ leader, storedAtMs }) => leader === null && atMs < storedAtMs + GONE_REQUEST_KEPT_MS);
+  const removed = new Set(gone).difference(new Set(kept.slice(-GONE_REQUESTS_MAX)));
+  const list = stored.list.filter((request) => !removed.has(request));
+  const erasureIds = new Set(list.map(({ erasureId }) => erasureId));
+  const remaining = { ...stored, list, followings: stored.followings.filter(({ erasureId }) => erasureIds.has(erasureId)) };
+  if (gone.length < stored.list.length || isBeingErased(scope)) return remaining;
+  return { ...remaining, shownId: index, shownSinceMs: atMs, firstShownRequestId: stored.lastRequestId + 1 };
+}
+
+/** Whether requests wait, and nothing is in their way. */
+export function canStartWaitingErasures(view: View, scopeId: number): boolean {
+  const scope = tableExportOf(view, scopeId);
+  if (scope?.erasureRequests === undefined || !scope.erasureRequests.list.some(({ erasureId }) => erasureId === null)) return false;
+  const running = runningErasuresOf(scope);
+  if (running.length > EARLIER_ERASURES_MAX || running.some((each) => each.stage !== "store" || isWithoutRequests(each))) return false;
+  return canRewrite(view, scopeId);
+}
+
+export function applyStartWaitingErasures(context: ApplyContext, { scopeId }: CommandOf<"start_waiting_erasures">): Outcome {
+  const { state, index } = context;
+  const scope = tableExportOf(state, scopeId);
+  // The commands of one row share their index.
+  if (scope?.erasureRequests === undefined || scope.erasure?.id === index) return rejected("not_due");
+  if (!canStartWaitingErasures(state, scopeId)) return rejected("not_due");
+  const awaitingPayloads = unfinishedRequestsOf(scope).filter(({ payloadPeriod }) => payloadPeriod !== null);
+  const list = scope.erasureRequests.list.map((request) =>
+    request.erasureId === null ? { ...request, erasureId: index, payloadPeriod: inheritedPeriod(request, awaitingPayloads) } : request,
+  );
+  changeTableExport(state, scopeId, { erasureRequests: { ...scope.erasureRequests, list, earlier: runningErasuresOf(scope) } });
+  beginErasure(context, scopeId, null);
+  return done();
+}
+
+/**
+ * A request that repeats a key finds none of the records that an earlier one has erased, but must wait for their payloads too. Keys with
+ * different salts cannot be compared, and count as the same.
+ */
+function inheritedPeriod({ target }: ErasureRequest, earlier: readonly ErasureRequest[]): number | null {
+  if (target === null || target.keys.digests.length === 0 || earlier.length === 0) return null;
+  const digests = new Set(target.keys.digests);
+  const mayShareKey = ({ target: other }: ErasureRequest): boolean =>
+    other?.keys.salt !== target.keys.salt || other.keys.digests.some((digest) => digests.has(digest));
+  return earlier.filter(mayShareKey).reduce<number | null>((latest, { payloadPeriod }) => laterPeriod(latest, payloadPeriod), null);
+}
+
+export function laterPeriod(left: number | null, right: number | null): number | null {
+  return left === null || right === null ? (left ?? right) : Math.max(left, right);
+}
+
+/** Neither number decreases, so the command can be repeated. */
+export function applyAdvanceErasureRequests({ state }: ApplyContext, command: CommandOf<"advance_erasure_requests">): Outcome {
+  if (!isCurrentStage(state, command)) return rejected("not_due");
+  const findings = new Map(command.findings.map((found) => [found.requestId, found]));
+  changeRequests(state, command.scopeId, (request) => {
+    const found = findings.get(request.requestId);
+    if (found === undefined) return request;
+    const recordCount = Math.max(request.recordCount, found.recordCount);
+    return { ...request, recordCount, payloadPeriod: laterPeriod(request.payloadPeriod, found.payloadPeriod) };
+  });
+  return done();
+}
+
+export function applyLowerErasureRequest({ state }: ApplyContext, command: CommandOf<"lower_erasure_request">): Outcome {
+  if (!isCurrentStage(state, command)) return rejected("not_due");
+  const lowered = new Map(command.ends.map(({ streamId, endOffset }) => [streamId, endOffset]));
+  changeRequests(state, command.scopeId, (request) => {
+    const { requestId, target } = request;
+    if (requestId !== command.requestId || target === null) return request;
+    const ranges = target.ranges
+      .map((range) => ({ ...range, to: Math.min(range.to, lowered.get(range.streamId) ?? range.to) }))
+      .filter(({ from, to }) => from < to);
+    return { ...request, target: { ...target, keys: withLowerEnds(target.keys, command.ends), ranges } };
+  });
+  return done();
+}
+
+export function applyReportErasedPayloads(context: ApplyContext, command: CommandOf<"report_erased_payloads">): Outcome {
+  const { state } = context;
+  const { scopeId, failure } = command;
+  const requests = tableExportOf(state, scopeId)?.erasureRequests;
+  if (requests === undefined) return rejected("not_due");
+  const requestIds = new Set(command.requestIds);
+  const list = requests.list.map((each) => (requestIds.has(each.requestId) ? { ...each, target: null, payloadPeriod: null } : each));
+  changeTableExport(state, scopeId, { erasureRequests: { ...requests, list, payloadFailure: failure } });
+  postponeExpiry(context, scopeId);
+  return done();
+}
