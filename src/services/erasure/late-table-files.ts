@@ -8,7 +8,7 @@ import { LATE_WRITE_MS } from "../../engine/gc/plan.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { type RunningErasure, stageNameOf } from "./stage.ts";
+import { keyOf, type RunningErasure, stageNameOf } from "./stage.ts";
 import type { StagesDeps } from "./stages.ts";
 
 /** Each check looks at all tables in the view. */
@@ -30,7 +30,7 @@ export class LateTableFiles {
     this.#doneSinceMs = new Map();
     const failures: unknown[] = [];
     for (const ended of findUnconfirmed(metadata.view)) {
-      const key = `${ended.scopeId} ${ended.erasure.id}`;
+      const key = keyOf(ended);
       const sinceMs = known.get(key) ?? clock.monotonicMs();
       this.#doneSinceMs.set(key, sinceMs);
       if (nowMs >= sinceMs + LATE_WRITE_MS) await this.#delete(ended).catch((error: unknown) => failures.push(error));

@@ -14,7 +14,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { ErasureStage } from "../../metadata/commands/erasure-commands.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { type RunningErasure, stageNameOf } from "./stage.ts";
+import { keyOf, type RunningErasure, stageNameOf } from "./stage.ts";
 
 export const CONFIRMED_STAGES: readonly ErasureStage[] = ["readers", "records", "store"];
 
@@ -27,8 +27,8 @@ export interface NodeTasksDeps {
 }
 
 export class NodeTasks {
-  /** When this node first saw an erasure in the stage `store`, by scope id. A temporary file that is written later has no erased record. */
-  readonly #unreadableSinceMs = new Map<number, number>();
+  /** When this node first saw an erasure in the stage `store`, by `keyOf`. A temporary file that is written later has no erased record. */
+  readonly #unreadableSinceMs = new Map<string, number>();
 
   constructor(private readonly deps: NodeTasksDeps) {}
 
@@ -40,22 +40,19 @@ export class NodeTasks {
   async confirm(stage: ErasureStage, erasures: readonly RunningErasure[]): Promise<void> {
     const { metadata, engine } = this.deps;
     if (stage === "records") await engine.uploadNow();
-    if (stage === "store" && !(await this.#clearStores(erasures.map(({ scopeId }) => scopeId)))) return;
+    if (stage === "store" && !(await this.#clearStores(erasures))) return;
     await Promise.all(erasures.map((running) => metadata.propose({ type: "confirm_erasure_stage", ...stageNameOf(running) }).outcome));
   }
 
-  async #clearStores(scopeIds: readonly number[]): Promise<boolean> {
+  async #clearStores(erasures: readonly RunningErasure[]): Promise<boolean> {
     const { clock, metadata, engine, storesOf } = this.deps;
     if (isGcHeld(metadata)) return false;
     let latestMs = 0;
-    for (const scopeId of scopeIds) {
-      const sinceMs = this.#unreadableSinceMs.get(scopeId) ?? clock.nowMs();
-      this.#unreadableSinceMs.set(scopeId, sinceMs);
-      latestMs = Math.max(latestMs, sinceMs);
-    }
+    for (const running of erasures) latestMs = Math.max(latestMs, this.#unreadableSinceMs.getOrInsert(keyOf(running), clock.nowMs()));
+    const scopeIds = erasures.map(({ scopeId }) => scopeId);
     for (const store of storesOf(scopeIds)) if ((await store.removeAbandoned?.(latestMs)) === false) return false;
     if (!(await engine.clearWal())) return false;
-    for (const scopeId of scopeIds) this.#unreadableSinceMs.delete(scopeId);
+    for (const running of erasures) this.#unreadableSinceMs.delete(keyOf(running));
     return true;
   }
 }

@@ -8,7 +8,7 @@
  */
 
 import { UNDEDICATED_LEVEL } from "../../engine/merging/dedicated-objects.ts";
-import { type ErasedRecords, findErased, type RecordSelection } from "../../engine/merging/erasing.ts";
+import { type ErasedRecords, findErased } from "../../engine/merging/erasing.ts";
 import { hasSpaceForMerge, Merger, type MergerDeps, toUnusable } from "../../engine/merging/merger.ts";
 import { ObjectScan } from "../../engine/objects/object-scan.ts";
 import { MissingObject } from "../../engine/objects/scan-source.ts";
@@ -16,10 +16,18 @@ import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
+import { Findings } from "./findings.ts";
 import type { StoredRecords } from "./stored-records.ts";
 
 export interface ObjectSearchDeps extends MergerDeps {
   readonly stopping: AbortSignal;
+}
+
+/** Stores what the search finds. */
+export interface SearchListener {
+  /** Only the records tell which payloads they have, so this must be durable before they are rewritten. */
+  beforeRewrite(findings: Findings): Promise<void>;
+  afterRewrite(findings: Findings): void;
 }
 
 export class ObjectSearch {
@@ -31,17 +39,16 @@ export class ObjectSearch {
   #needsPass = true;
   /** The log rows that have committed this search's own rewrites. Their objects need no search. */
   readonly #rewriteIndexes = new Set<number>();
-  recordCount: number;
 
   /** Everything below the erasure's ends must be uploaded. */
   constructor(
     private readonly deps: ObjectSearchDeps,
     private readonly records: StoredRecords,
-    stored: { readonly searchedBelowIndex: number; readonly recordCount: number },
+    private readonly listener: SearchListener,
+    searchedBelowIndex: number,
   ) {
     this.#merger = new Merger(deps);
-    this.#passBelowIndex = stored.searchedBelowIndex;
-    this.recordCount = stored.recordCount;
+    this.#passBelowIndex = searchedBelowIndex;
   }
 
   get pendingCount(): number {
@@ -90,17 +97,20 @@ export class ObjectSearch {
   async #eraseFrom(objectId: number): Promise<boolean> {
     const entry = this.#liveObject(objectId);
     if (entry === null) return false;
-    const erased = await this.#search(entry, this.records);
-    if (erased.ranges.size > 0 && !(await this.#rewrite(entry, erased))) return false;
-    this.recordCount += erased.count;
+    const findings = new Findings(this.records);
+    const erased = await this.#search(entry, findings);
+    if (erased.ranges.size === 0 && !erased.hasDropped) return true;
+    await this.listener.beforeRewrite(findings);
+    if (!(await this.#rewrite(entry, erased))) return false;
+    this.listener.afterRewrite(findings);
     return true;
   }
 
-  async #search(entry: ObjectEntry, selection: RecordSelection): Promise<ErasedRecords> {
+  async #search(entry: ObjectEntry, findings: Findings): Promise<ErasedRecords> {
     const { clock, settings, stopping } = this.deps;
     const pace = new TimeSlicer(clock, { signal: stopping });
     const scan = await ObjectScan.open(this.#merger.scanDeps(pace), entry, settings.windowBytesMax);
-    return findErased(scan, selection, pace);
+    return findErased(scan, { selection: this.records, pace, onErased: (streamId, cursor) => findings.add(streamId, cursor) });
   }
 
   async #rewrite(entry: ObjectEntry, erased: ErasedRecords): Promise<boolean> {

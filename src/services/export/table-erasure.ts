@@ -15,13 +15,13 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { streamsWithUnerasedPlan } from "../../metadata/apply/table-erasure.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
-import type { ErasureTarget } from "../../metadata/commands/erasure-commands.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { directoryOfNotice, dropNotices, mayHaveFiles } from "../../metadata/state/dropped-tables.ts";
 import type { Erasure } from "../../metadata/state/erasure.ts";
 import { erasureMark, hasErasureMark } from "../../metadata/state/erasure-mark.ts";
+import { type ErasedTarget, runningTargetsOf } from "../../metadata/state/erasure-requests.ts";
 import { isStaleFile, type TableExport, type TablePointer } from "../../metadata/state/table-export.ts";
 import { columnsOfCopy } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
@@ -76,17 +76,18 @@ export class TableErasure {
     private readonly deps: TableErasureDeps,
     private readonly scopeId: number,
     erasure: Erasure,
-    target: ErasureTarget,
+    targets: readonly ErasedTarget[],
   ) {
     this.id = erasure.id;
     this.#mark = erasureMark(erasure);
-    this.#rows = new RowErasure(deps, erasedRowsOf(target, erasure.startedAtMs, deps.metadata.view.lossHistory.losses), this.#mark);
+    this.#rows = new RowErasure(deps, erasedRowsOf(targets, deps.metadata.view.lossHistory.losses), this.#mark);
     this.#snapshots = new SnapshotSearch(this.#rows);
   }
 
   /** Returns null unless an erasure is waiting for the table. */
   static of(deps: TableErasureDeps, { scopeId, erasure }: Table): TableErasure | null {
-    return erasure?.target ? new TableErasure(deps, scopeId, erasure, erasure.target) : null;
+    if (erasure === undefined) return null;
+    return new TableErasure(deps, scopeId, erasure, runningTargetsOf(tableExportOf(deps.metadata.view, scopeId)));
   }
 
   get isStepDue(): boolean {

@@ -67,13 +67,13 @@ export function queuesOf(view: View, source: string): readonly StreamEntry[] {
 }
 
 /** Returns the hidden streams of the queues whose sources can lose records in this erasure, which includes forks. */
-export function queuesAffectedBy(view: View, scopeId: number, erasure: Erasure): StreamEntry[] {
+export function queuesAffectedBy(view: View, scopeId: number, erasure: Pick<Erasure, "sources">): StreamEntry[] {
   const sources = new Set(streamsAffectedBy(view, scopeId, erasure).map((entry) => scopeNameOf(view, entry)));
   return [...sources].flatMap((source) => queuesOf(view, source));
 }
 
 /** Returns the hidden streams of the queues whose dead letters can lose their records in this erasure. */
-export function sendersAffectedBy(view: View, scopeId: number, erasure: Erasure): StreamEntry[] {
+export function sendersAffectedBy(view: View, scopeId: number, erasure: Pick<Erasure, "sources">): StreamEntry[] {
   const senderIds = new Set(streamsAffectedBy(view, scopeId, erasure).flatMap(deadLetterSenders));
   return [...senderIds].flatMap((senderId) => liveEntry(view, senderId) ?? []);
 }

@@ -125,7 +125,7 @@ test.each([
   const reader = { sizeBytes: file.length, read: async (start: number, end: number) => file.subarray(start, end) };
   const filter: RowFilter = {
     matchesKey: (key) => Buffer.from(key).toString() === "k",
-    matchesPosition: ({ segment, offset, timestampMs }) => segment === 1 && offset < 5 && timestampMs === offset,
+    matchesRow: ({ segment, offset, timestampMs }) => segment === 1 && offset < 5 && timestampMs === offset,
   };
   expect((await findRows(reader, filter)).size).toBe(count);
 });
@@ -146,7 +146,7 @@ async function eraseFirstRows(file: Uint8Array): Promise<Map<number | undefined,
     fileMemory: new FileMemory(),
     stopping: new AbortController().signal,
   };
-  const erasure = new RowErasure(deps, { matchesKey: () => true, matchesPosition: ({ offset }) => offset < 2 }, "-e1t1");
+  const erasure = new RowErasure(deps, { matchesKey: () => true, matchesRow: ({ offset }) => offset < 2 }, "-e1t1");
   const columns = [{ id: N, name: "n", path: "n", type: "double" }] as const;
   const options = { columns, backfill: undefined, framedParts: [], isCopy: true, lookUp: async () => new Map() };
   const rewrite = await erasure.erase(directory, { files: [await directory.describeDataFile(key)], manifestUrls: [] }, () => options);
