@@ -85,6 +85,18 @@ test("the wait outlasts a long outage, unless the client limits its retries", as
   await expect(limited.stream.erase("c2")).rejects.toMatchObject({ code: "transport", isOutcomeUnknown: true });
 });
 
+test("it follows its own request, whatever id the server shows meanwhile", async () => {
+  const own = { requestId: 3 };
+  const { server, stream } = serve([{ ...STARTED, ...own }, { ...UNREADABLE, ...own }, { ...GONE, ...own, id: 41, recordCount: 4 }]);
+  expect(await stream.erase("c2")).toEqual({ ...GONE, ...own, recordCount: 4 });
+  expect(server.queries).toEqual(["", "?request=3", "?request=3"]);
+});
+
+test("a request whose counts the server has forgotten keeps those that were last seen", async () => {
+  const forgotten = { ...GONE, requestId: 3, keyCount: 0, recordCount: 0 };
+  expect(await serve([{ ...UNREADABLE, requestId: 3 }, forgotten]).stream.erase("c2")).toEqual({ ...GONE, requestId: 3 });
+});
+
 test("a later erasure shows that ours is gone", async () => {
   expect(await serve([STARTED, UNREADABLE, { ...STARTED, id: 41 }]).stream.erase("c2")).toEqual(GONE);
 });

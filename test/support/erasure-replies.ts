@@ -11,6 +11,7 @@ export const STARTED: ErasureStatus = {
   recordCount: 0,
   note: "",
   isFailing: false,
+  reached: [],
   unreached: ["backups"],
 };
 export const UNREADABLE: ErasureStatus = { ...STARTED, milestone: "unreadable", stage: "store", recordCount: 3 };
@@ -27,6 +28,7 @@ export function rejection(status: number, error: string, subcode: string): Respo
 /** Gives one reply to each request, in order. */
 export class ErasureReplies {
   readonly methods: string[] = [];
+  readonly queries: string[] = [];
   /** The keys of each POST, with one character for each byte. */
   readonly sentKeys: string[][] = [];
   readonly #replies: Reply[];
@@ -37,6 +39,7 @@ export class ErasureReplies {
 
   async respond(request: Request): Promise<Response> {
     this.methods.push(request.method);
+    this.queries.push(new URL(request.url).search);
     if (request.method === "POST") {
       const { keys_b64: keys } = (await request.json()) as { keys_b64: string[] };
       this.sentKeys.push(keys.map((key) => atob(key)));

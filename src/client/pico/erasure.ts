@@ -1,8 +1,8 @@
 /**
  * Starts an erasure and follows it, for streams, topics and `pico erase`.
  *
- * The server shows only the latest erasure of a name. A milestone is reported only if the server shows it for our erasure, or shows a
- * later erasure with the same `historyTag`, which cannot have started before ours was gone.
+ * Our request is followed by its `requestId`. Without one, as while the cluster has nodes of 0.11.0, the server shows only the latest erasure
+ * of a name. A later one with the same `historyTag` cannot have started before ours was gone.
  */
 
 import { utf8Encoder } from "../../lib/bytes.ts";
@@ -65,7 +65,7 @@ export class ErasureRequests {
     return this.waitUntil(await this.start(keys, { signal }), until, { signal });
   }
 
-  /** Waits for any running erasure first. A lost response is not retried, because a second erasure would count no records. */
+  /** If the running erasure takes no more requests, this waits for it first. A lost response is not retried, because a second erasure would count no records. */
   async start(keys: ErasedKeys, options: WaitOptions): Promise<ErasureStatus> {
     const { signal } = options;
     const request: HttpRequest = {
@@ -90,8 +90,9 @@ export class ErasureRequests {
   }
 
   /** Returns null if nothing was ever erased. */
-  async latest(signal: AbortSignal | undefined, retry: RetryOptions = {}): Promise<ErasureStatus | null> {
-    const request: HttpRequest = { method: "GET", path: this.#path, isRepeatable: true, signal };
+  async latest(signal: AbortSignal | undefined, retry: RetryOptions = {}, requestId?: number): Promise<ErasureStatus | null> {
+    const path = requestId === undefined ? this.#path : `${this.#path}?request=${requestId}`;
+    const request: HttpRequest = { method: "GET", path, isRepeatable: true, signal };
     try {
       return await this.#transport.repeat(() => this.#transport.exchange(request, readStatus), signal, retry);
     } catch (error) {
@@ -104,14 +105,17 @@ export class ErasureRequests {
   async waitUntil(known: ErasureStatus, until: ErasureMilestone, { signal, onStatus }: WaitOptions): Promise<ErasureStatus> {
     let status = known;
     while (!hasReached(status, until)) {
-      const latest = await this.#poll(signal).catch((error: unknown) => {
+      const latest = await this.#poll(signal, status.requestId).catch((error: unknown) => {
         if (signal?.aborted && error === signal.reason) throw this.#transport.abortReason(signal, true, "the erasure goes on");
         throw this.#transport.afterEffect(error, signal);
       });
       if (latest?.historyTag !== status.historyTag) throw this.#lost(status);
-      if (latest.id > status.id) return { ...status, milestone: "gone", stage: "done", note: "", isFailing: false };
-      if (latest.id !== status.id || latest.startedAtMs !== status.startedAtMs) throw this.#lost(status);
-      status = latest;
+      const isOurs = status.requestId !== undefined && latest.requestId === status.requestId;
+      // The server forgets the counts of a request some time after it is gone.
+      const isReplaced = isOurs ? latest.keyCount === 0 && latest.milestone === "gone" : latest.id > status.id;
+      if (isReplaced) return { ...status, milestone: "gone", stage: "done", note: "", isFailing: false };
+      if (!isOurs && (latest.id !== status.id || latest.startedAtMs !== status.startedAtMs)) throw this.#lost(status);
+      status = { ...latest, id: status.id, startedAtMs: status.startedAtMs };
       onStatus?.(status);
     }
     return status;
@@ -128,10 +132,10 @@ export class ErasureRequests {
   }
 
   /** Returns null if there is no erasure or no stream. */
-  async #poll(signal: AbortSignal | undefined): Promise<ErasureStatus | null> {
+  async #poll(signal: AbortSignal | undefined, requestId?: number): Promise<ErasureStatus | null> {
     await pause(this.#transport.seams.clock, POLL_MS, signal);
     try {
-      return await this.latest(signal, this.#retryWhileWaiting);
+      return await this.latest(signal, this.#retryWhileWaiting, requestId);
     } catch (error) {
       if (isStreamError(error, "not_found")) return null;
       throw error;
@@ -171,6 +175,7 @@ function readStatus({ body }: HttpResponse): ErasureStatus {
   if (milestone === undefined) throw malformed("milestone is not that of an erasure");
   return {
     id: readInteger(document, "id"),
+    ...(document.requestId !== undefined && { requestId: readInteger(document, "requestId") }),
     historyTag: readText(document, "historyTag"),
     startedAtMs: readInteger(document, "startedAtMs"),
     milestone,
@@ -180,6 +185,7 @@ function readStatus({ body }: HttpResponse): ErasureStatus {
     recordCount: readInteger(document, "recordCount"),
     note: readText(document, "note"),
     isFailing: document.isFailing === true,
+    reached: Array.isArray(document.reached) ? document.reached.map(String) : [],
     unreached: document.unreached.map(String),
   };
 }

@@ -1,6 +1,9 @@
 /** Finds the streams that an erasure affects, and updates their marks when it has rewritten their records. */
 import { STREAM_IDS_PER_RESERVATION } from "../../domain/limits.ts";
+import type { Outcome } from "../commands/command.ts";
 import type { ErasureEnd } from "../commands/erasure-commands.ts";
+import { rejected } from "../commands/outcome.ts";
+import { isProtected } from "../commands/stream-options.ts";
 import type { StreamEntry } from "../state/entries.ts";
 import type { Erasure } from "../state/erasure.ts";
 import { runningTargetsOf } from "../state/erasure-requests.ts";
@@ -61,4 +64,26 @@ export function renewGenerations(state: MetadataState, scopeId: number, erasure:
     const endOffset = Math.max(entry.erased.endOffset, endOf(entry));
     state.putStream({ ...entry, erased: { isRunning: false, endOffset, generation: firstId + at } });
   }
+}
+
+/** Returns null if records may be erased from the scope. */
+export function refuseErasure(view: View, scopeId: number): Outcome | null {
+  const entries = streamsToRewrite(view, scopeId);
+  if (entries.length === 0) return rejected("unknown_stream");
+  return entries.some(({ settings }) => isProtected(settings)) ? rejected("protected") : null;
+}
+
+/** False while the erasure of a fork or a source is rewriting records that the scope shares. */
+export function canRewrite(view: View, scopeId: number): boolean {
+  return !streamsToRewrite(view, scopeId).some(({ erased }) => erased?.isRunning);
+}
+
+/** Returns the deleted streams that an erasure of the scope would cover if it started now. */
+export function sourcesOf(view: View, scopeId: number): ErasureEnd[] {
+  const [first] = streamsOfScope(view, scopeId);
+  return first === undefined ? [] : deletedSourcesOf(view, first);
+}
+
+function streamsToRewrite(view: View, scopeId: number): StreamEntry[] {
+  return streamsAffectedBy(view, scopeId, { sources: sourcesOf(view, scopeId) });
 }

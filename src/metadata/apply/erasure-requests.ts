@@ -1,16 +1,12 @@
 /**
- * Stores the requests for erasures, and starts one erasure for all that wait.
+ * Applies the commands about requests for erasures. One erasure serves all that wait.
  *
- * Invariants:
- * - An erasure starts only when the previous one has nothing left but to wait for the store. So those waits overlap.
- * - A request is removed only once it is gone, with its further requests. So one that is missing is gone.
- * - The id that the status shows changes only when every request is gone.
+ * Invariant: an erasure starts only when the previous one has nothing left but to wait for the store. So those waits overlap.
  */
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import {
   type ErasureRequest,
-  type ErasureRequests,
   type ErasureScope,
   isBeingErased,
   isWithoutRequests,
@@ -18,22 +14,18 @@ import {
   unfinishedRequestsOf,
 } from "../state/erasure.ts";
 import { KEYS_ONLY } from "../state/erasure-requests.ts";
-import { progressFinder } from "../state/request-progress.ts";
 import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
-import { beginErasure, canRewrite, changeRequests, isCurrentStage, postponeExpiry, refuseErasure, withLowerEnds } from "./erasure.ts";
+import { canRewrite, refuseErasure } from "./erased-streams.ts";
+import { beginErasure, postponeExpiry, withLowerEnds } from "./erasure.ts";
+import { addRequests, changeRequests, isCurrentStage } from "./request-list.ts";
 import { changeTableExport, tableExportOf } from "./table-scope.ts";
 
 /** These limits are part of the command version. The first two are for the requests whose keys are still stored. */
 export const UNFINISHED_REQUESTS_MAX = 2000;
 export const UNFINISHED_KEYS_MAX = 100_000;
-/** A request that is gone stays this long after it was stored, so that its client gets the final counts. */
-const GONE_REQUEST_KEPT_MS = 3_600_000;
-const GONE_REQUESTS_MAX = 2000;
 /** At a minute each, this still lets an erasure start every second. */
 const EARLIER_ERASURES_MAX = 64;
-
-export type NewRequest = Pick<ErasureRequest, "leader" | "isUnreadable" | "keyCount" | "target">;
 
 /** Returns the `requestId`. If too many wait, the rejection `erasing` has the `erasureId` that the status shows. */
 export function applyRequestErasure(context: ApplyContext, command: CommandOf<"request_erasure">): Outcome {
@@ -41,47 +33,15 @@ export function applyRequestErasure(context: ApplyContext, command: CommandOf<"r
   const { scopeId, keyCount, target: keys, queueIds } = command;
   const refusal = refuseErasure(state, scopeId);
   if (refusal !== null) return refusal;
-  const { list = [], shownId = 0, lastRequestId = 0 } = tableExportOf(state, scopeId)?.erasureRequests ?? {};
+  const scope: ErasureScope = tableExportOf(state, scopeId) ?? {};
+  const { list = [], shownId = 0, lastRequestId = 0 } = scope.erasureRequests ?? {};
   const unfinished = list.filter(({ leader, target }) => leader === null && target !== null);
   const keysInAll = unfinished.reduce((sum, request) => sum + request.keyCount, keyCount);
   if (unfinished.length >= UNFINISHED_REQUESTS_MAX || keysInAll > UNFINISHED_KEYS_MAX) return rejected("erasing", { erasureId: shownId });
   const target = { ...KEYS_ONLY, keys, requestedAtMs: atMs, queueIds };
   addRequests(context, scopeId, [{ leader: null, isUnreadable: false, keyCount, target }]);
-  return done({ requestId: lastRequestId + 1 });
-}
-
-/** Stores the requests, and starts an erasure for them if the scope has no other. */
-export function addRequests(context: ApplyContext, scopeId: number, requests: readonly NewRequest[]): void {
-  const { state, atMs } = context;
-  const scope = tableExportOf(state, scopeId) ?? {};
-  const before = withoutOldRequests(context, scopeId, scope);
-  const added = requests.map((request, at): ErasureRequest => {
-    const requestId = before.lastRequestId + at + 1;
-    return { ...request, requestId, storedAtMs: atMs, erasureId: null, recordCount: 0, payloadPeriod: null };
-  });
-  const erasureRequests = { ...before, lastRequestId: before.lastRequestId + added.length, list: [...before.list, ...added] };
-  changeTableExport(state, scopeId, { erasureRequests });
   if (!isBeingErased(scope)) applyStartWaitingErasures(context, { type: "start_waiting_erasures", scopeId });
-}
-
-/** Returns what the scope stores before it gets another request. */
-function withoutOldRequests({ state, index, atMs }: ApplyContext, scopeId: number, scope: ErasureScope): ErasureRequests {
-  const { erasure, erasureRequests: stored } = scope;
-  if (stored === undefined) {
-    const isJoined = erasure !== undefined && isBeingErased(scope);
-    const shown = isJoined ? { shownId: erasure.id, shownSinceMs: erasure.startedAtMs } : { shownId: index, shownSinceMs: atMs };
-    return { ...shown, firstShownRequestId: 1, lastRequestId: 0, list: [], earlier: [], followings: [], payloadFailure: "" };
-  }
-  const progressOf = progressFinder(scopeId, (id) => tableExportOf(state, id));
-  const gone = stored.list.filter((request) => progressOf(request).stage === "done");
-  // Nobody asks for the counts of a further request.
-  const kept = gone.filter(({ leader, storedAtMs }) => leader === null && atMs < storedAtMs + GONE_REQUEST_KEPT_MS);
-  const removed = new Set(gone).difference(new Set(kept.slice(-GONE_REQUESTS_MAX)));
-  const list = stored.list.filter((request) => !removed.has(request));
-  const erasureIds = new Set(list.map(({ erasureId }) => erasureId));
-  const remaining = { ...stored, list, followings: stored.followings.filter(({ erasureId }) => erasureIds.has(erasureId)) };
-  if (gone.length < stored.list.length || isBeingErased(scope)) return remaining;
-  return { ...remaining, shownId: index, shownSinceMs: atMs, firstShownRequestId: stored.lastRequestId + 1 };
+  return done({ requestId: lastRequestId + 1 });
 }
 
 /** Whether requests wait, and nothing is in their way. */
@@ -120,7 +80,7 @@ function inheritedPeriod({ target }: ErasureRequest, earlier: readonly ErasureRe
   return earlier.filter(mayShareKey).reduce<number | null>((latest, { payloadPeriod }) => laterPeriod(latest, payloadPeriod), null);
 }
 
-export function laterPeriod(left: number | null, right: number | null): number | null {
+function laterPeriod(left: number | null, right: number | null): number | null {
   return left === null || right === null ? (left ?? right) : Math.max(left, right);
 }
 

@@ -13,9 +13,8 @@ import { KEYS_ONLY } from "../state/erasure-requests.ts";
 import { followingOf } from "../state/request-progress.ts";
 import type { MetadataState } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
-import { renewGenerations } from "./erased-streams.ts";
-import { isCurrentStage, refuseErasure } from "./erasure.ts";
-import { addRequests, type NewRequest } from "./erasure-requests.ts";
+import { refuseErasure, renewGenerations } from "./erased-streams.ts";
+import { addRequests, isCurrentStage, type NewRequest } from "./request-list.ts";
 import { changeTableExport, streamsOfScope, tableExportOf } from "./table-scope.ts";
 
 type LeadingErasure = Omit<Leader, "requestId">;

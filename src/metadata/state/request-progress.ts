@@ -3,8 +3,7 @@
  *
  * No erasure ever waits for a further one, only its status does. So erasures whose copies go to each other's streams cannot deadlock.
  */
-import { ERASURE_STAGES } from "../../wire/erasure.ts";
-import type { ErasureStage } from "../commands/erasure-commands.ts";
+import { type ErasureStage, STAGE_NUMBERS } from "../commands/erasure-commands.ts";
 import { type Erasure, type ErasureRequest, type ErasureScope, type Following, runningErasuresOf } from "./erasure.ts";
 
 export interface RequestProgress {
@@ -17,7 +16,7 @@ export interface RequestProgress {
 }
 
 export function isEarlierStage(stage: ErasureStage, other: ErasureStage): boolean {
-  return ERASURE_STAGES.indexOf(stage) < ERASURE_STAGES.indexOf(other);
+  return STAGE_NUMBERS[stage] < STAGE_NUMBERS[other];
 }
 
 /** Prefers one that is failing if they are equally far, and otherwise the first. */

@@ -143,7 +143,7 @@ export class StreamTable {
 
 function isPlain(entry: StreamEntry): boolean {
   const { deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files, base, isRetyped } = entry;
-  if (entry.columns !== undefined || entry.erased !== undefined) return false;
+  if (entry.columns !== undefined || (entry.erased ?? entry.erasure ?? entry.erasureRequests) !== undefined) return false;
   if (base !== undefined || isRetyped) return false;
   const isAlone = fork === null && forkCount === 0 && segment === undefined;
   return isAlone && deadlineMs === null && startOffset === 0 && !isDeleted && transfer === null && files === undefined;

@@ -14,7 +14,19 @@ interface Services extends Pick<EraserDeps, "cluster" | "queues" | "isAllowed" |
   readonly fileStore: FileStore;
 }
 
-const NO_COPIES = {deadLetterCount: 0,keptJobCount: 0,finishedRecordCount: 0,clearedJobCount: 0,clearedQueueCount: 0,queuesWithSchedules: 0,queuesWithPausedKeys: 0,queuesWithChildren: 0,queuesWithParents: 0,unattributedCount: 0,protectedStreamCount: 0};
+const NO_COPIES = {
+  deadLetterCount: 0,
+  keptJobCount: 0,
+  finishedRecordCount: 0,
+  clearedJobCount: 0,
+  clearedQueueCount: 0,
+  queuesWithSchedules: 0,
+  queuesWithPausedKeys: 0,
+  queuesWithChildren: 0,
+  queuesWithParents: 0,
+  unattributedCount: 0,
+  protectedStreamCount: 0,
+};
 
 export function createEraser(context: NodeContext, { merging, gc, sweeper }: StoreMaintenance, services: Services): Eraser {
   const { store, wal, metadata, budgets } = context;

@@ -7,7 +7,8 @@
 import { messageOf, unavailable } from "../../lib/errors.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
-import { payloadScopeIdsOf, sourcesOf } from "../../metadata/apply/erasure.ts";
+import { sourcesOf } from "../../metadata/apply/erased-streams.ts";
+import { payloadScopeIdsOf } from "../../metadata/apply/erasure.ts";
 import { scopeExists } from "../../metadata/apply/payload.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";

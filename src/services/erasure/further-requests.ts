@@ -59,7 +59,8 @@ function inParts(further: FurtherErasure): FurtherErasure[] {
   const { scopeId } = further;
   const parts: FurtherErasure[] = [others];
   for (let at = 0; at < ranges.length; at += COMMAND_ITEMS_MAX) parts.push({ scopeId, ranges: ranges.slice(at, at + COMMAND_ITEMS_MAX) });
-  for (let at = 0; at < dropped.length; at += COMMAND_ITEMS_MAX) parts.push({ scopeId, dropped: dropped.slice(at, at + COMMAND_ITEMS_MAX) });
+  for (let at = 0; at < dropped.length; at += COMMAND_ITEMS_MAX)
+    parts.push({ scopeId, dropped: dropped.slice(at, at + COMMAND_ITEMS_MAX) });
   return parts;
 }
 

@@ -1,5 +1,5 @@
 /** Describes one request, or all of a scope's requests that overlap, from the view. */
-import { sourcesOf } from "../../metadata/apply/erasure.ts";
+import { sourcesOf } from "../../metadata/apply/erased-streams.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { type Erasure, type ErasureRequests, type ErasureScope, type Following, isWithoutRequests } from "../../metadata/state/erasure.ts";
 import { followingOf, isEarlierStage, progressFinder, type RequestProgress, slowerOf } from "../../metadata/state/request-progress.ts";
@@ -17,7 +17,8 @@ const MILESTONES: Readonly<Record<ErasureStage, ErasureMilestone>> = {
   store: "unreadable",
   done: "gone",
 };
-const ABANDONED_COPIES = "the table or the forks of a stream of copies that was deleted while its erasure was failing; erase or delete them";
+const ABANDONED_COPIES =
+  "the table or the forks of a stream of copies that was deleted while its erasure was failing; erase or delete them";
 
 type Activity = Pick<ErasureStatus, "stage" | "note" | "isFailing">;
 

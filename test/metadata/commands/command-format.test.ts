@@ -311,6 +311,40 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "finish_erasure_stage", scopeId: 7, erasureId: 9, stage: "store" }, "e9070905"],
   [{ type: "advance_erasure", scopeId: 7, erasureId: 9, stage: "records", searchedBelowIndex: 128, recordCount: 3 }, "ea070901800103"],
   [{ type: "lower_erasure_ends", scopeId: 7, erasureId: 9, stage: "payloads", ends: [{ streamId: 7, endOffset: 5 }] }, "eb070904010705"],
+  [
+    { type: "request_erasure", scopeId: 7, keyCount: 1, target: { salt: "s", digests: ["d"], ends: [] }, queueIds: [8] },
+    "ec0701" + "017301016400" + "0108",
+  ],
+  [{ type: "start_waiting_erasures", scopeId: 7 }, "ed07"],
+  [
+    {
+      type: "follow_erasure",
+      scopeId: 7,
+      erasureId: 9,
+      stage: "readers",
+      further: [
+        { scopeId: 8, copies: { requestId: 1, ends: [], copiesOf: { requestedAtMs: 5, sources: [], laterTags: [] } } },
+        { scopeId: 8, ranges: [{ streamId: 8, from: 1, to: 2 }], dropped: [{ streamId: 6, endOffset: 3 }], dropsDeleted: true },
+      ],
+      copies: null,
+    },
+    "ee07090202" + "010802010005000000" + "010803010801020401060305" + "0100" + "00",
+  ],
+  [
+    {
+      type: "advance_erasure_requests",
+      scopeId: 7,
+      erasureId: 9,
+      stage: "records",
+      findings: [{ requestId: 1, recordCount: 2, payloadPeriod: 3 }],
+    },
+    "ef070901" + "0101020103",
+  ],
+  [
+    { type: "lower_erasure_request", scopeId: 7, erasureId: 9, stage: "records", requestId: 1, ends: [{ streamId: 7, endOffset: 5 }] },
+    "f007090101010705",
+  ],
+  [{ type: "report_erased_payloads", scopeId: 7, requestIds: [1], failure: "f" }, "f10701010166"],
 ];
 
 function payloadOf(commands: readonly Command[]): Uint8Array {
@@ -392,7 +426,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [197],
     [198],
     [180, 181, 182, 183, 184, 199, 230, 231, 232, 233, 234, 235],
-    [185, 186, 203],
+    [185, 186, 203, 236, 237, 238, 239, 240, 241],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

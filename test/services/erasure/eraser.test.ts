@@ -4,7 +4,7 @@ import { failure } from "../../support/faulty-store.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { create, entryOf, propose } from "../ownership/node-group.ts";
 import { cleanedTo, contents, createCompacted, put, upload } from "../streams/cleaning/compacted-stream.ts";
-import { erase, erasureOf, holdersOf, newGroup, reach, statusOf } from "./stored-bytes.ts";
+import { erase, holdersOf, newGroup, reach, statusOf } from "./stored-bytes.ts";
 
 async function startWith(group, ...uploads) {
   const node = await group.start(1);
@@ -43,7 +43,7 @@ test("only the objects with the key are rewritten, later records stay, and the b
   await reach(group, node, "/s", "gone");
   expect(await holdersOf(group, node, "secret")).toEqual([]);
   expect(statusOf(node, "/s")).toMatchObject({ recordCount: 2, keyCount: 1, note: "" });
-  expect(erasureOf(node, "/s").target).toBeNull();
+  expect(entryOf(node, "/s").erasureRequests.list).toMatchObject([{ target: null }]);
   expect(node.eraser.stats.runningCount).toBe(0);
 });
 
@@ -173,15 +173,14 @@ test("a fork's erasure reaches the records of its deleted source", async () => {
   expect(await holdersOf(group, node, "secret")).toEqual([]);
 });
 
-test("a stream or topic is not deleted until its erasure is gone, and a second erasure is refused", async () => {
+test("a stream or topic is not deleted until its erasure is gone", async () => {
   using group = newGroup();
   const node = await startWith(group, "ann=secret");
   await create(node, "/t");
   await put(node, "ann=secret", "/t");
-  const { id } = await erase(node, "/s", "ann");
+  await erase(node, "/s", "ann");
   await erase(node, "/t", "ann");
   await propose(node, { type: "grow_topic", topicId: entryOf(node, "/t").streamId, fromCount: 1, added: [placementOn(node)] });
-  await expect(erase(node, "/s", "bob")).rejects.toMatchObject({ code: "conflict", details: { erasureId: id } });
   await expect(settled(node.streams.delete("/s"))).rejects.toThrow("/s cannot be deleted until its erasure");
   await expect(settled(node.topics.delete("/t"))).rejects.toThrow("/t cannot be deleted until its erasure");
   await reach(group, node, "/s", "gone");

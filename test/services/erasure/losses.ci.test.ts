@@ -1,5 +1,6 @@
 /** After an accepted loss, a stream assigns offsets again that an erasure has covered. */
 import { expect, spyOn, test } from "bun:test";
+import { runningTargetsOf } from "../../../src/metadata/state/erasure-requests.ts";
 import { REACTION_MS } from "../../node/ops/restore/accidents/damage.ts";
 import { CLUSTER_ID, World } from "../../node/ops/restore/accidents/world.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
@@ -40,7 +41,7 @@ test("a running erasure spares the new records at lost offsets", async () => {
   await using world = await World.create();
   const node = await loseWalDuringErasure(world);
   await put(node, "ann=new", "/s");
-  expect(erasureOf(node, "/s").target.ends[0].endOffset).toBe(4);
+  expect(runningTargetsOf(entryOf(node, "/s"))[0].ends[0].endOffset).toBe(4);
   node.eraser.loop.start();
   await advanceUntil(world.clock, () => statusOf(node, "/s").milestone === "unreadable");
   expect(await contents(node, "/s")).toBe("1:bob=b 2:ann=new");

@@ -262,8 +262,9 @@ test("a table that always has a commit due is erased, and keeps every new row", 
   };
   for (let second = 0; second < 8; second++) await appendForASecond();
   await stage.startErasure();
-  while (stage.erasure()?.target && offsets.length < 100) await appendForASecond();
-  expect(stage.erasure()?.target).toBeNull();
+  const isPastTable = () => ["payloads", "store", "done"].includes(stage.erasure()?.stage);
+  while (!isPastTable() && offsets.length < 100) await appendForASecond();
+  expect(isPastTable()).toBe(true);
   replaces.mockRestore();
   await stage.flush();
   await expectErased(stage, offsets.sort());

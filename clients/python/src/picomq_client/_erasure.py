@@ -1,7 +1,7 @@
 """Starts an erasure and follows it.
 
-The server shows only the latest erasure of a name. A milestone is reported only if the server shows it for our erasure, or shows a later
-erasure with the same history tag, which cannot have started before ours was gone.
+Our request is followed by its id. Without one, as while the cluster has nodes of 0.11.0, the server shows only the latest erasure of a
+name. A later one with the same history tag cannot have started before ours was gone.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ STATUS_MEMBERS = ("id", "historyTag", "startedAtMs", "milestone", "stage", "keyC
 class ErasureStatus:
     """How far an erasure has come, as `Stream.erase` and `Stream.erasure_status` return it."""
 
-    #: A later erasure with the same `history_tag` has a higher id, and starts only after this one is gone.
+    #: Requests that overlap share it. A later erasure with the same `history_tag` has a higher id, and starts only after this one is gone.
     id: int
     #: Changes when the name is deleted and created again, and with a restore or an accepted loss.
     history_tag: str
@@ -59,11 +59,16 @@ class ErasureStatus:
     is_failing: bool
     #: The places where the records may still be afterwards, each with its remedy.
     unreached: tuple[str, ...]
+    #: The copies that it removes, such as dead letters and finished jobs.
+    reached: tuple[str, ...] = ()
+    #: Identifies one request among those that overlap. It is None if the status describes all of them.
+    request_id: int | None = None
 
 
-def read_latest_erasure(transport: Transport, name: str, rule: RetryRule | None = None) -> ErasureStatus | None:
+def read_latest_erasure(transport: Transport, name: str, rule: RetryRule | None = None, request_id: int | None = None) -> ErasureStatus | None:
+    query = "" if request_id is None else f"?request={request_id}"
     try:
-        return transport.call(Request("GET", _erase_path(name)), _read_status, rule)
+        return transport.call(Request("GET", _erase_path(name) + query), _read_status, rule)
     except PicoError as error:
         if error.response_headers.get("pico-subcode") != "no_erasure":
             raise
@@ -89,7 +94,10 @@ class EraseCall:
             raise
 
     def _start(self, request: Request) -> ErasureStatus:
-        """Waits for any running erasure first. A lost response is not retried, because a second erasure would count no records."""
+        """If the running erasure takes no more requests, this waits for it first.
+
+        A lost response is not retried, because a second erasure would count no records.
+        """
         retry_for = self._transport.retry_for
         while True:
             try:
@@ -110,24 +118,28 @@ class EraseCall:
 
     def _wait_until(self, status: ErasureStatus, until: Milestone) -> ErasureStatus:
         while MILESTONES.index(status.milestone) < MILESTONES.index(until):
-            latest = self._poll(f"erasure {status.id} of {self._name} is not {until} yet, and goes on; follow it with erasure_status")
+            timeout_message = f"erasure {status.id} of {self._name} is not {until} yet, and goes on; follow it with erasure_status"
+            latest = self._poll(timeout_message, status.request_id)
             if latest is None or latest.history_tag != status.history_tag:
                 raise self._lost(status)
-            if latest.id > status.id:
+            is_ours = status.request_id is not None and latest.request_id == status.request_id
+            # The server forgets the counts of a request some time after it is gone.
+            is_replaced = (latest.key_count == 0 and latest.milestone == "gone") if is_ours else latest.id > status.id
+            if is_replaced:
                 return dataclasses.replace(status, milestone="gone", stage="done", note="", is_failing=False)
-            if latest.id != status.id or latest.started_at != status.started_at:
+            if not is_ours and (latest.id != status.id or latest.started_at != status.started_at):
                 raise self._lost(status)
-            status = latest
+            status = dataclasses.replace(latest, id=status.id, started_at=status.started_at)
         return status
 
-    def _poll(self, timeout_message: str) -> ErasureStatus | None:
+    def _poll(self, timeout_message: str, request_id: int | None = None) -> ErasureStatus | None:
         """Outlasts any outage. Returns None if there is no erasure or no stream."""
         time_left = self._deadline - time.monotonic()
         if time_left <= 0:
             raise TimeoutError(timeout_message)
         pause(min(POLL_SECONDS, time_left))
         try:
-            return read_latest_erasure(self._transport, self._name, self._retrying(math.inf))
+            return read_latest_erasure(self._transport, self._name, self._retrying(math.inf), request_id)
         except PicoError as error:
             if error.is_temporary:
                 raise TimeoutError(timeout_message) from error
@@ -187,4 +199,6 @@ def _read_status(response: Response) -> ErasureStatus:
         note=document["note"],
         is_failing=document["isFailing"],
         unreached=tuple(document["unreached"]),
+        reached=tuple(document.get("reached", ())),
+        request_id=document.get("requestId"),
     )

@@ -23,5 +23,5 @@ function rowTestOf(target: ErasedTarget, losses: readonly Pick<Loss, "atMs">[]):
   // A table keeps the rows of records that their stream has lost, and their offsets are beyond its end.
   const lostBeforeMs = Math.min(target.storedAtMs, losses.at(-1)?.atMs ?? 0);
   const isCopy = target.copiesOf === null ? () => true : copyMatcher(target.copiesOf);
-  return (row) => (row.offset < endOf(row.segment) || row.timestampMs < lostBeforeMs) && isCopy(row);
+  return (row) => (row.offset < endOf(row.segment ?? 0) || row.timestampMs < lostBeforeMs) && isCopy(row);
 }

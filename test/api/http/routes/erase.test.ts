@@ -38,13 +38,16 @@ test("text and binary keys are erased together, and the log has only their numbe
   expect(JSON.stringify(lines)).not.toMatch(/ann(@|%40)example|\/\/79/);
 });
 
-test("a second request gets the id of the running erasure", async () => {
+test("a second request joins the running erasure, and can be followed by itself", async () => {
   await client.topic("/orders").create({ partitions: 2 });
   await client.topic("/orders").append({ key: "c2", body: "x" });
   const { id } = await client.topic("/orders").erase("c2", { until: "started" });
   const response = await post("/orders", { keys: ["c9"] });
-  expect([response.status, response.headers.get("pico-subcode")]).toEqual([409, "erasure_running"]);
-  expect(await response.json()).toMatchObject({ error: "conflict", erasure_id: id });
+  expect(await response.json()).toMatchObject({ id, requestId: 2, keyCount: 1 });
+  const show = (query: string) => fetch(`${node.pico}/_sys/erase/orders${query}`);
+  expect(await (await show("?request=2")).json()).toMatchObject({ id, requestId: 2, keyCount: 1 });
+  expect(await (await show("")).json()).toMatchObject({ id, keyCount: 2 });
+  expect([(await show("?request=3")).status, (await show("?request=x")).status]).toEqual([404, 400]);
 });
 
 test("the erasures of two streams have different history tags", async () => {

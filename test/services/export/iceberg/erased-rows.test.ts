@@ -6,7 +6,13 @@ const STARTED_AT_MS = 5000;
 const SALT = "00".repeat(16);
 const key = Buffer.from("ann");
 /** Segment 0 has been split into 1 and 2, and then removed. */
-const TARGET = { salt: SALT, digests: [digestOf(SALT, key)], storedAtMs: STARTED_AT_MS, copiesOf: null, ends: [1, 2].map((segmentId) => ({ streamId: segmentId, segmentId, endOffset: 10 })) };
+const TARGET = {
+  salt: SALT,
+  digests: [digestOf(SALT, key)],
+  storedAtMs: STARTED_AT_MS,
+  copiesOf: null,
+  ends: [1, 2].map((segmentId) => ({ streamId: segmentId, segmentId, endOffset: 10 })),
+};
 
 test.each([
   ["below its segment's end", 1, 9, true],
