@@ -12,5 +12,6 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
     idsHeldSinceMs: () => 0,
     deathFreesIdsSinceMs: () => 0,
     hasOutput: () => false,
+    hasSteps: () => false,
   };
 }

@@ -23,7 +23,7 @@ const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(QUEUE_RECO
 
 function load(texts: Iterable<string> = [], finishedJobs: string | null = "/finished"): QueueState {
   const state = new QueueState(lookupsOfSegment(2));
-  const settings = newSettings("/jobs", true, { finishedJobs });
+  const settings = newSettings("/jobs", true, { finishedJobs, keepFinishedMs: 0 });
   state.apply({ config: { settings, hasCreatedSource: true, createdAtMs: 0, updatedAtMs: 0 } });
   for (const text of texts) state.apply(QUEUE_RECORD.decode(JSON.parse(text)));
   state.finishLoad(0);

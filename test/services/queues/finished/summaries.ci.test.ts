@@ -7,6 +7,7 @@ import type { NewStep } from "../../../../src/services/queues/definitions/queue-
 import { FinishedSteps } from "../../../../src/services/queues/finished/finished-steps.ts";
 import { JobStreams } from "../../../../src/services/queues/results/storage/job-streams.ts";
 import { FinishedRows } from "../../../../src/services/queues/state/ended/finished-rows.ts";
+import { KeptSummaries } from "../../../../src/services/queues/state/ended/kept-summaries.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { create } from "../../ownership/node-group.ts";
@@ -14,6 +15,8 @@ import { call, job, RETRY_MS, Stage, step, TARGET, wait } from "./stage.ts";
 
 /** Steps are deleted within this time of their job's end. */
 const CLEANUP_MS = 25_000;
+/** Steps wait for this long for a stream that is down. */
+const OUTAGE_MS = 60_000;
 const SPILLED_VALUE = "x".repeat(70 * KIB);
 
 /** Receives the job, stores the steps after its earlier ones, and returns its receipt. */
@@ -48,11 +51,15 @@ async function summaries(stage: Stage): Promise<string[]> {
   );
 }
 
-async function untilStepsAreDeleted(stage: Stage): Promise<void> {
-  for (let passedMs = 0; passedMs < CLEANUP_MS; passedMs += 5000) {
+async function letPass(stage: Stage, ms: number): Promise<void> {
+  for (let passedMs = 0; passedMs < ms; passedMs += 5000) {
     await stage.advance(5000);
     await stage.letAppend();
   }
+}
+
+async function untilStepsAreDeleted(stage: Stage, outageMs = 0): Promise<void> {
+  await letPass(stage, outageMs + CLEANUP_MS);
   expect(await settled(stage.node.queues.hasSteps("jobs"))).toBe(false);
 }
 
@@ -80,14 +87,16 @@ describe.each([
   ["inline", "small"],
   ["spilled", SPILLED_VALUE],
 ])("with %s steps", (_, value) => {
-  test.each(Object.keys(ENDINGS))("the summary of a job that is %s outlasts its steps and a crash", async (outcome) => {
+  test.each(Object.keys(ENDINGS))("the summary of a job that is %s outlasts a short outage and a crash", async (outcome) => {
     using stage = await Stage.start();
     stage.failAppends();
     const [ref] = await stage.send("flow");
     await ENDINGS[outcome](stage, ref, await work(stage, ref, step("a", value), step("b")));
-    await untilStepsAreDeleted(stage);
+    await letPass(stage, CLEANUP_MS);
     await stage.crash();
     expect(await summaries(stage)).toEqual([`${outcome} a b`]);
+    await stage.describe();
+    await untilStepsAreDeleted(stage);
   });
 
   test("a crash right after the end leaves the summary", async () => {
@@ -136,14 +145,30 @@ test("a job without steps costs no read, and a record that is on time no row in 
   expect(changes.mock.results.filter(({ value }) => value?.summaries !== undefined)).toEqual([]);
 });
 
-test.each(["still there", "deleted"])("a late record of a death lacks the steps after the redrive, if the steps are %s", async (when) => {
+test("a late record of a death lacks the steps after the redrive", async () => {
   using stage = await Stage.start();
   stage.failAppends();
   const ref = await dieAndRedrive(stage);
   await stage.settle({ ack: [await work(stage, ref, step("b"))] });
-  if (when === "deleted") await untilStepsAreDeleted(stage);
   await stage.crash();
   expect(await summaries(stage)).toEqual(["dead a", "succeeded a b"]);
+});
+
+test("a summary that release 0.11.0 has stored in place of the steps is used, and the kept job says that it lacks them", async () => {
+  using stage = await Stage.start();
+  const saved = JSON.stringify({ steps: [{ type: "step", name: "saved", atMs: 0 }] });
+  const { add } = KeptSummaries.prototype;
+  using _add = spyOn(KeptSummaries.prototype, "add").mockImplementation(function (this: KeptSummaries, row) {
+    return add.call(this, { ...row, text: saved });
+  });
+  stage.failAppends();
+  await stage.run("in the failing batch");
+  await stage.letAppend();
+  await runWorkflow(stage, step("a"));
+  await untilStepsAreDeleted(stage, OUTAGE_MS);
+  await stage.crash();
+  expect(await summaries(stage)).toEqual(["succeeded", "succeeded saved"]);
+  expect((await settled(stage.jobs.listKept({ cursor: null, limit: 10, order: "oldest" }))).jobs).toMatchObject([{ stepsOmitted: true }]);
 });
 
 test.each(["succeeded", "purged", "lost"])("a job that a redrive has moved, and that is %s, has its first steps", async (outcome) => {
@@ -163,10 +188,10 @@ test.each(["succeeded", "purged", "lost"])("a job that a redrive has moved, and 
   expect((await stage.documents())[1].ref).not.toBe(ref);
 });
 
-describe("with room for two summaries", () => {
-  const budgets = { ...AMPLE_BUDGETS, inlineBytes: 2000, queueEntries: 12 };
+describe("with room for few entries", () => {
+  const budgets = { ...AMPLE_BUDGETS, queueEntries: 12 };
 
-  test("a stream that is down leaves no steps, omits the further summaries, and at last stalls the queue", async () => {
+  test("a stream that is down for long leaves no steps, omits the summaries, and at last stalls the queue", async () => {
     using stage = await Stage.start({}, undefined, { budgets });
     // The second outage needs the room that the first has used.
     for (const recovery of ["resume", "crash"]) {
@@ -174,13 +199,12 @@ describe("with room for two summaries", () => {
       await stage.run("in the failing batch");
       await stage.letAppend();
       for (let count = 0; count < 6; count++) await runWorkflow(stage, step("a", SPILLED_VALUE));
-      await untilStepsAreDeleted(stage);
+      await untilStepsAreDeleted(stage, OUTAGE_MS);
       await stage.send("plain");
       expect(await stage.receive()).toEqual([]);
       if (recovery === "resume") resume();
       else await stage.crash();
-      const expected = [...Array(2).fill("succeeded a"), ...Array(4).fill("succeeded …")];
-      expect((await summaries(stage)).slice(-6)).toEqual(expected);
+      expect((await summaries(stage)).slice(-6)).toEqual(Array(6).fill("succeeded …"));
       await stage.ackAll();
       await stage.letAppend();
     }
@@ -200,11 +224,11 @@ describe("with room for two summaries", () => {
     await stage.letAppend();
     for (const ref of letters) await settled(stage.jobs.change(ref, "cancel"));
     await runWorkflow(stage, step("b"));
-    await untilStepsAreDeleted(stage);
+    await untilStepsAreDeleted(stage, OUTAGE_MS);
     await stage.send("plain");
     expect(await stage.receive()).toHaveLength(1);
     resume();
-    expect((await summaries(stage)).at(-1)).toBe("succeeded b");
+    expect((await summaries(stage)).at(-1)).toBe("succeeded …");
   });
 
   test("a stream that is only slow gets every summary", async () => {
@@ -216,7 +240,7 @@ describe("with room for two summaries", () => {
     await stage.run("plain");
     await stage.letAppend();
     for (let count = 0; count < 4; count++) await runWorkflow(stage, step("a"));
-    await stage.advance(CLEANUP_MS);
+    await letPass(stage, OUTAGE_MS + CLEANUP_MS);
     resolve();
     expect(await summaries(stage)).toEqual(["succeeded", ...Array(4).fill("succeeded a")]);
     await untilStepsAreDeleted(stage);
@@ -237,40 +261,33 @@ test.each([
   await untilStepsAreDeleted(stage);
 });
 
-test("spilled steps take one read, and a delete during it does not empty the summary", async () => {
+test("spilled steps take one read for both streams, and stay during it", async () => {
   using stage = await Stage.start();
   await runWorkflow(stage, step("a", SPILLED_VALUE), step("b"));
-  const { promise, resolve } = Promise.withResolvers();
-  using reads = spyOn(JobStreams.prototype, "read").mockImplementationOnce(() => promise);
-  await untilStepsAreDeleted(stage);
-  resolve({ records: [], next: 2 });
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const { read } = JobStreams.prototype;
+  using reads = spyOn(JobStreams.prototype, "read").mockImplementation(function (this: JobStreams, ...values) {
+    return promise.then(() => read.apply(this, values));
+  });
+  await letPass(stage, CLEANUP_MS);
+  resolve();
   expect(await summaries(stage)).toEqual(["succeeded a b"]);
-  // One is for the record, and one precedes the delete.
-  expect(reads).toHaveBeenCalledTimes(2);
+  await untilStepsAreDeleted(stage);
+  expect(reads).toHaveBeenCalledTimes(1);
 });
 
-test("spilled steps stay until their summary is durable", async () => {
+test("spilled steps stay until the state durably says that the job had some", async () => {
   using stage = await Stage.start();
   stage.failAppends();
   await runWorkflow(stage, step("a", SPILLED_VALUE));
-  await stage.letAppend();
+  await letPass(stage, OUTAGE_MS - 5000);
   {
     using _writes = spyOn(stage.nodes.store, "create").mockImplementation(() => new Promise(() => {}));
-    await stage.advance(12_000);
+    await stage.advance(14_000);
     await stage.letAppend();
   }
   await stage.crash();
   expect(await summaries(stage)).toEqual(["succeeded a"]);
-});
-
-test("a summary does not wait on a disk that is nearly full", async () => {
-  using stage = await Stage.start();
-  stage.failAppends();
-  await runWorkflow(stage, step("a"));
-  using _space = spyOn(stage.node.engine.space, "allowedBytes").mockImplementation((_, purpose) => (purpose === "progress" ? 0 : MIB));
-  await untilStepsAreDeleted(stage);
-  await stage.crash();
-  expect(await summaries(stage)).toEqual(["succeeded …"]);
 });
 
 test("reading stops after 4 MiB, and a summary gives way to the body", async () => {
@@ -282,7 +299,7 @@ test("reading stops after 4 MiB, and a summary gives way to the body", async () 
   expect((await stage.documents())[1].bodyText).toHaveLength(MIB - 400);
 });
 
-test.each(["before", "after"])("a record that a restore has lost gets its summary again, if the steps went %s its append", async (when) => {
+test.each(["cancelled", "dead"])("the record of a %s job that a restore has lost gets its summary again", async (outcome) => {
   using stage = await Stage.start({ trim: false }, async ({ nodes }) => {
     const second = await nodes.startReachable(2);
     await nodes.clock.advance(2000);
@@ -292,8 +309,7 @@ test.each(["before", "after"])("a record that a restore has lost gets its summar
   await stage.letAppend();
   const [ref, child] = await stage.send("flow", "child");
   // The steps of a parent are deleted at once.
-  const receipt = await work(stage, ref, step("a", when === "before" ? SPILLED_VALUE : "small"), call("c", [child], "jobs"));
-  const outcome = when === "before" ? "cancelled" : "dead";
+  const receipt = await work(stage, ref, step("a", "small"), call("c", [child], "jobs"));
   await stage.restoreAfter(2, async () => {
     await ENDINGS[outcome](stage, ref, receipt);
     expect(await stage.endings()).toHaveLength(2);

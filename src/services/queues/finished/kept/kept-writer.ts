@@ -26,6 +26,7 @@ export class KeptWriter {
   readonly index: KeptIndex;
   /** The monotonic time of the first failure since the last successful append, or null. */
   #failingSinceMs: number | null = null;
+  #isFollowingSetting = false;
 
   constructor(
     private readonly context: QueueContext,
@@ -75,27 +76,36 @@ export class KeptWriter {
     await cluster.ensure(name, undefined, null, { retention: { ms: state.config.settings.keepFinishedMs, bytes: KEPT_BYTES_MAX } });
   }
 
-  /** Whether a stream does not match the setting `keepFinishedMs`. */
-  get isOutdated(): boolean {
-    return this.#outdatedStreams().length > 0;
+  /** Whether `followSetting` has begun and not succeeded. */
+  get isFollowingSetting(): boolean {
+    return this.#isFollowingSetting;
   }
 
-  /** Gives the streams the retention of the setting, or deletes them if that is 0. */
+  /** Gives the streams the retention of the setting `keepFinishedMs`, or deletes them if that is 0. */
   async followSetting(): Promise<void> {
-    const { clock, cluster, state, store } = this.context;
-    if (!this.isOutdated) return;
+    const { state, store } = this.context;
     const { keepFinishedMs } = state.config.settings;
+    this.#isFollowingSetting = this.#outdatedStreams().length > 0;
+    if (!this.#isFollowingSetting) return;
     // Nothing is removed before the setting that calls for it is durable.
     await store();
     for (const stream of this.#outdatedStreams()) {
-      if (state.config.settings.keepFinishedMs !== keepFinishedMs) return;
-      if (keepFinishedMs === 0 && !preventsDelete(stream)) await cluster.deleteById(stream.streamId);
-      if (keepFinishedMs === 0) continue;
-      const retention = { ms: keepFinishedMs };
-      const proposal = this.metadata.propose({ type: "set_options", scopeId: stream.streamId, options: {}, retention });
-      const outcome = await awaitOutcome(clock, proposal, stream.name);
-      if (!outcome.applied) throw unavailable(`the retention of ${stream.name} cannot be changed now (${outcome.code})`);
+      if (state.config.settings.keepFinishedMs === keepFinishedMs) await this.#applyTo(stream, keepFinishedMs);
     }
+    this.#isFollowingSetting = this.#outdatedStreams().length > 0;
+  }
+
+  async #applyTo(stream: StreamEntry, keepFinishedMs: number): Promise<void> {
+    const { clock, cluster } = this.context;
+    if (keepFinishedMs === 0) {
+      // An erasure must end first.
+      if (!preventsDelete(stream)) await cluster.deleteById(stream.streamId);
+      return;
+    }
+    const retention = { ms: keepFinishedMs };
+    const proposal = this.metadata.propose({ type: "set_options", scopeId: stream.streamId, options: {}, retention });
+    const outcome = await awaitOutcome(clock, proposal, stream.name);
+    if (!outcome.applied) throw unavailable(`the retention of ${stream.name} cannot be changed now (${outcome.code})`);
   }
 
   #outdatedStreams(): StreamEntry[] {
