@@ -218,6 +218,16 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         120,
       ),
     ],
+    [program("simulation of erased jobs, 500 seeds", "test/simulation/run.ts", ["--job-erasures", "--seeds", "500"], 500, 60)],
+    [
+      program(
+        "simulation of erased jobs in clusters, 300 seeds",
+        "test/simulation/run.ts",
+        ["--job-erasures", "--cluster", "--seeds", "300"],
+        300,
+        120,
+      ),
+    ],
     [program("simulation of conversations, 1,000 seeds", "test/simulation/run.ts", ["--conversations", "--seeds", "1000"], 1000, 60)],
     [
       program(
@@ -374,7 +384,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("chaos: queues, 5 minutes", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "300"], 15, 15)],
     [program("chaos: 5,000 jobs in Python", "test/e2e/cluster/queues/python-chaos.ts", [], 6, 20)],
     [program("chaos: the outbox, 10 minutes", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "600"], 7, 25)],
-    [program("chaos: erasures, 10 minutes", "test/e2e/cluster/erasure/chaos.ts", ["--seconds", "600"], 5, 30)],
+    [program("chaos: erasures, 10 minutes", "test/e2e/cluster/erasure/chaos.ts", ["--seconds", "600"], 6, 30)],
     [program("chaos: Kafka's consumer protocol", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "300", "--consumer-protocol"], 8, 20)],
     [program("chaos: Kafka clients, 10 minutes", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "600"], 8, 25)],
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
