@@ -190,7 +190,7 @@ class Run {
       this.#retention.noteApplied(command, details, atMs);
       this.#subscriptions?.noteApplied(command);
       this.#files?.checker.noteApplied(command);
-      this.#erasures?.noteApplied(command);
+      this.#erasures?.noteApplied(command, details.requestId);
     };
     const ownership = new OwnershipChecker(world, this.#checker);
     const client = new Client(world, cluster, (response) => ownership.note(response));

@@ -64,12 +64,15 @@ export class ErasureScenario {
   }
 
   /** Only the log shows when a request whose response was lost has started its erasure. */
-  noteApplied(command: Command): void {
-    if (command.type !== "start_erasure" && command.type !== "finish_erasure_stage") return;
+  noteApplied(command: Command, requestId: number | undefined): void {
+    if (command.type !== "start_erasure" && command.type !== "request_erasure" && command.type !== "finish_erasure_stage") return;
     const { log, model, stage } = this.#shared;
     const name = (log.state.topics.byId(command.scopeId) ?? log.state.streamById(command.scopeId))?.name ?? "";
-    const keyCount = tableExportOf(log.state, command.scopeId)?.erasure?.keyCount ?? 0;
-    model.requestWith(name, keyCount).startedMs ??= stage.world.nowMs;
+    if (command.type !== "finish_erasure_stage") {
+      const request = model.requestWith(name, command.type === "start_erasure" ? command.target.digests.length : command.keyCount);
+      request.startedMs ??= stage.world.nowMs;
+      request.ids ??= { id: tableExportOf(log.state, command.scopeId)?.erasure?.id ?? 0, ...(requestId !== undefined && { requestId }) };
+    }
     this.#erasers.find(({ streamName }) => streamName === name)?.wake();
   }
 

@@ -2,7 +2,7 @@
 
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { isDropNotice } from "../../../src/metadata/state/dropped-tables.ts";
-import { PRIVATE_STREAM_PREFIX } from "../../../src/metadata/state/entries.ts";
+import { KEPT_STREAM_PREFIX, PRIVATE_STREAM_PREFIX } from "../../../src/metadata/state/entries.ts";
 import { isLossNotice } from "../../../src/metadata/state/losses.ts";
 import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/definitions/queue-service.ts";
@@ -34,6 +34,7 @@ export function isDeletableHiddenStream(name: string): boolean {
     PACK_STREAM_PREFIX,
     PARKED_STREAM_PREFIX,
     PRIVATE_STREAM_PREFIX,
+    KEPT_STREAM_PREFIX,
     queueStreamName(STEP_QUEUE_PREFIX),
     `${QUEUE_SOURCE}-${STEP_QUEUE_PREFIX}`,
   ];
@@ -51,6 +52,7 @@ export function isHiddenStream(name: string): boolean {
     PACK_STREAM_PREFIX,
     PARKED_STREAM_PREFIX,
     PRIVATE_STREAM_PREFIX,
+    KEPT_STREAM_PREFIX,
     SUBSCRIPTION_STREAM_PREFIX,
     WAKE_STREAM_PREFIX,
     COMPACTED_STREAM,

@@ -291,6 +291,7 @@ export const ERASURE_KINDS: readonly string[] = [
   "erasure gone under faults",
   "erasure gone",
   "erasure failing",
+  "erasure requested during another",
   "read of an erased stream with gaps",
   "snapshots of an erased table read",
   "erased payload not found",

@@ -2,8 +2,11 @@
 import type { ErasureStatus } from "../../../../src/wire/erasure.ts";
 import type { ErasureRequest } from "../../model/erasures/erasure-model.ts";
 import { ErasureActor, type ErasureStage } from "./erasure-stage.ts";
+import { milestoneOf } from "./followed-request.ts";
 
 const POLL_MS = 5000;
+/** The probability of a further request after each poll. */
+const OVERLAP_CHANCE = 0.05;
 /** About as long as a node needs to apply a command. */
 const APPLY_MS = 20;
 /** Much longer than the second delete of an object, the longest backoff and all the steps of the database's clock. */
@@ -23,8 +26,11 @@ export class KeyEraser extends ErasureActor {
   }
 
   protected async act(): Promise<void> {
-    if (this.#unfinished() === undefined) await this.start();
-    while (this.#unfinished() !== undefined && !this.stage.isOver) await this.#poll();
+    if (this.#unfinished().length === 0) await this.start();
+    while (this.#unfinished().length > 0 && !this.stage.isOver) {
+      await this.#poll();
+      if (this.prng.chance(OVERLAP_CHANCE)) await this.start();
+    }
   }
 
   /** Call it when the log has a new stage. A copy that is deleted just after "gone" would escape a slow poll. */
@@ -45,14 +51,15 @@ export class KeyEraser extends ErasureActor {
     const response = await this.askAnyNode("erase", `${name} ${[...request.keys]}`, ({ erasures }) => erasures.start(name, keys));
     if (response.kind !== "value") return;
     this.stage.world.check(request.startedMs !== null, () => `an erasure of ${name} was accepted, but is not in the log`);
-    await this.#note(response.value);
+    if (this.#unfinished().length > 1) this.stage.world.trace.count("erasure requested during another");
+    await this.#note(request, response.value);
   }
 
   /** Call it once the faults have ended. */
   async awaitGone(): Promise<void> {
     const { world } = this.stage;
     const endMs = world.nowMs + GONE_MS_MAX;
-    while (this.#unfinished() !== undefined) {
+    while (this.#unfinished().length > 0) {
       const stuck = (): string =>
         `the erasure of ${this.streamName} is stuck, though all faults have ended: ${JSON.stringify(this.#status)}`;
       world.check(world.nowMs < endMs, stuck);
@@ -60,28 +67,26 @@ export class KeyEraser extends ErasureActor {
     }
   }
 
-  #unfinished(): ErasureRequest | undefined {
-    return this.shared.model.requestsOf(this.streamName).find(({ startedMs, goneMs }) => startedMs !== null && goneMs === null);
+  #unfinished(): ErasureRequest[] {
+    return this.shared.model.requestsOf(this.streamName).filter(({ startedMs, goneMs }) => startedMs !== null && goneMs === null);
   }
 
   async #poll(): Promise<void> {
+    const { streamName: name } = this;
     const { promise: woken, resolve } = Promise.withResolvers<void>();
     this.#wake = resolve;
-    const response = await this.askAnyNode("erasure status", this.streamName, ({ erasures }) => erasures.status(this.streamName));
-    if (response.kind === "value") await this.#note(response.value);
-    if (this.#unfinished() !== undefined) await Promise.race([woken, this.sleep(POLL_MS)]);
+    for (const request of this.#unfinished()) {
+      const response = await this.askAnyNode("erasure status", name, ({ erasures }) => erasures.status(name, request.ids?.requestId));
+      if (response.kind === "value") await this.#note(request, response.value);
+    }
+    if (this.#unfinished().length > 0) await Promise.race([woken, this.sleep(POLL_MS)]);
   }
 
-  async #note(status: ErasureStatus): Promise<void> {
-    const { model } = this.shared;
+  async #note(request: ErasureRequest, status: ErasureStatus): Promise<void> {
     this.#status = status;
-    const current = model.requestWith(this.streamName, status.keyCount);
-    // A request whose response was lost can start an erasure at any time, but only after the previous one is gone.
-    for (const request of model.requestsOf(this.streamName)) {
-      if (request.startedMs !== null && request.startedMs < (current.startedMs ?? 0)) await this.#reach(request, "gone");
-    }
     if (status.isFailing) this.stage.world.trace.count("erasure failing");
-    if (status.milestone !== "started") await this.#reach(current, status.milestone);
+    const milestone = request.ids === null ? "started" : milestoneOf(request.ids, status);
+    if (milestone !== "started") await this.#reach(request, milestone);
   }
 
   async #reach(request: ErasureRequest, milestone: "unreadable" | "gone"): Promise<void> {

@@ -56,7 +56,7 @@ export class JobAuditor extends JobErasureActor {
   async #checkUnfinished(run: JobRun, found: FoundJob): Promise<void> {
     this.#expect(`the lookup of ${run}`, found, [run.job.body]);
     // A job can still end, as when its parent does.
-    const steps = await this.#readSteps(run);
+    const steps = await this.#readSteps(run, "running");
     if ((await this.#find(run)).state !== "done") this.#expect(`the steps of ${run}`, steps, run.steps);
     this.stage.world.trace.count(`spared job is ${found.state}`);
   }
@@ -71,11 +71,12 @@ export class JobAuditor extends JobErasureActor {
     if (plan.settings.finishedJobs !== null) {
       world.check(this.#finished.has(`${run.latestRef} ${run.job.body}`), () => `the finished jobs lack ${run}`);
     }
-    const hasId = run.job.hasId && plan.settings.source === run.job.source;
+    const hasId = run.job.id !== null && plan.settings.source === run.job.source;
     const isKept = plan.settings.keepFinishedMs > 0 && (hasId || run.steps.length > 0 || run.outputs.has(run.latestRef));
     if (!isKept) return;
-    this.#expect(`the lookup of the finished ${run}`, await this.#find(run), [run.job.body]);
-    this.#expect(`the steps of the finished ${run}`, await this.#readSteps(run), run.steps);
+    const kept = await this.#require("lookup of a kept job", run, async (jobs) => [await jobs.findKept(run.latestRef)]);
+    this.#expect(`the kept record of ${run}`, kept, [run.job.body]);
+    this.#expect(`the kept steps of ${run}`, await this.#readSteps(run, "kept"), run.steps);
     world.trace.count(`spared job is kept, ${outcome}`);
   }
 
@@ -177,13 +178,15 @@ export class JobAuditor extends JobErasureActor {
     this.#finished = new Set(endings.map(({ ref, body }) => `${ref} ${body?.order}`));
   }
 
-  async #readSteps(run: JobRun): Promise<string[]> {
+  async #readSteps(run: JobRun, state: "running" | "kept"): Promise<string[]> {
     const steps: string[] = [];
     for (let from: number | null = 0; from !== null; ) {
       const start: number = from;
-      const page = await this.#require("list of steps", run, (jobs) => jobs.listSteps(run.firstRef, start));
-      steps.push(...page.steps);
-      from = page.more ? page.next : null;
+      const [page] = await this.#require(`list of ${state} steps`, run, async (jobs) => [
+        await (state === "kept" ? jobs.listKeptSteps(run.firstRef, start) : jobs.listSteps(run.firstRef, start)),
+      ]);
+      steps.push(...(page?.steps ?? []));
+      from = page?.more === true ? page.next : null;
     }
     return steps;
   }

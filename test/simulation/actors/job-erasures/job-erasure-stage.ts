@@ -65,7 +65,7 @@ export abstract class JobErasureActor extends ErasureActor<JobErasureStage> {
   /** Returns the job's reference. */
   protected async send(queue: string, job: MarkedJob, { hasOutput, delayMs = null, headers = [] }: SendOptions): Promise<string | null> {
     const { model, queues: plans } = this.shared;
-    const id = job.hasId ? Buffer.from(model.mark(job, "id")) : null;
+    const id = job.id === null ? null : Buffer.from(job.id);
     const ownHeaders = [textHeader("marker", model.mark(job, "header")), ...headers];
     if (hasOutput) ownHeaders.push(textHeader(JOB_HEADERS.output, "true"));
     const record = { key: Buffer.from(job.key), body: Buffer.from(JSON.stringify({ order: job.body })) };

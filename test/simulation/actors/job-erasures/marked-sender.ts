@@ -13,7 +13,7 @@ export class MarkedSender extends JobErasureActor {
     const plan = queues.find((queue) => queue.name === name);
     if (plan === undefined) return;
     const job = model.newJob(plan.settings.source, prng.chance(0.2) ? null : `customer-${prng.below(options.keyCount)}`, null);
-    job.hasId = prng.chance(0.6);
+    if (prng.chance(0.6)) job.id = model.mark(job, "id");
     const delayMs = prng.chance(0.1) ? prng.pick([DELAY_MS, DAY_MS]) : null;
     await this.send(name, job, { hasOutput: prng.chance(0.5), delayMs });
   }

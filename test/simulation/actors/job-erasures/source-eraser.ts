@@ -2,6 +2,7 @@
 import type { ErasureStatus } from "../../../../src/wire/erasure.ts";
 import { covers, type JobErasure } from "../../model/erasures/job-model.ts";
 import { SHARED_LETTERS } from "../../scenario/job-erasure-options.ts";
+import { type FollowedRequest, milestoneOf } from "../erasures/followed-request.ts";
 import { JobErasureActor, type JobErasureStage } from "./job-erasure-stage.ts";
 import type { JobViewer } from "./job-viewer.ts";
 
@@ -10,8 +11,9 @@ const POLL_MS = 2000;
 const GONE_MS_MAX = 45 * 60_000;
 
 export class SourceEraser extends JobErasureActor {
-  /** The accepted requests that are not gone yet, with the latest status of each. */
-  readonly #unfinished = new Map<JobErasure, ErasureStatus>();
+  /** The accepted requests that are not gone yet. */
+  readonly #unfinished = new Map<JobErasure, FollowedRequest>();
+  readonly #statuses = new Map<JobErasure, ErasureStatus>();
   #nextRequestMs = 0;
 
   constructor(
@@ -60,7 +62,7 @@ export class SourceEraser extends JobErasureActor {
     const { world } = this.stage;
     const endMs = world.nowMs + GONE_MS_MAX;
     while (this.#unfinished.size > 0) {
-      const describe = (): string => JSON.stringify([...this.#unfinished.values()][0]);
+      const describe = (): string => JSON.stringify([...this.#unfinished.keys()].map((erasure) => this.#statuses.get(erasure))[0]);
       world.check(world.nowMs < endMs, () => `an erasure of ${this.source} is stuck, though all faults have ended: ${describe()}`);
       await this.sleep(POLL_MS);
       await this.#poll();
@@ -68,12 +70,12 @@ export class SourceEraser extends JobErasureActor {
   }
 
   async #poll(): Promise<void> {
-    for (const [erasure, { id }] of this.#unfinished) {
-      const response = await this.askAnyNode("erasure status", this.source, ({ erasures }) => erasures.status(this.source));
-      if (response.kind !== "value" || response.value.id < id) continue;
-      const status = response.value;
-      this.#unfinished.set(erasure, status);
-      const milestone = status.id > id ? "gone" : status.milestone;
+    for (const [erasure, accepted] of this.#unfinished) {
+      const { source } = this;
+      const response = await this.askAnyNode("erasure status", source, ({ erasures }) => erasures.status(source, accepted.requestId));
+      if (response.kind !== "value") continue;
+      this.#statuses.set(erasure, response.value);
+      const milestone = milestoneOf(accepted, response.value);
       if (milestone !== "started") await this.#reach(erasure, milestone);
     }
   }

@@ -6,6 +6,7 @@
  */
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { markerOf } from "../../../support/marker-search.ts";
+import type { FollowedRequest } from "../../actors/erasures/followed-request.ts";
 import type { World } from "../../world/world.ts";
 
 /** A plain stream is segment 0. */
@@ -40,7 +41,9 @@ export interface ErasureRequest {
   /** No two requests have the same number of keys. That identifies the erasure of a request whose response was lost. */
   readonly keys: ReadonlySet<string>;
   readonly requestedMs: number;
+  /** Both are null until the command log has the request. */
   startedMs: number | null;
+  ids: FollowedRequest | null;
   /** When a client first saw each milestone. */
   unreadableMs: number | null;
   goneMs: number | null;
@@ -103,7 +106,7 @@ export class ErasureModel {
     const keys = new Set(wantedKeys);
     const previousCount = this.requestsOf(name).at(-1)?.keys.size ?? 0;
     while (keys.size <= previousCount) keys.add(`unused-${keys.size}`);
-    const request = { name, keys, requestedMs: this.world.nowMs, startedMs: null, unreadableMs: null, goneMs: null };
+    const request = { name, keys, requestedMs: this.world.nowMs, startedMs: null, ids: null, unreadableMs: null, goneMs: null };
     this.#requests.push(request);
     return request;
   }

@@ -24,7 +24,7 @@ export class MarkedJob {
   key = "";
   /** The marker in its body. */
   body = "";
-  hasId = false;
+  id: string | null = null;
   /** Null until a response shows that it is stored. */
   storedMs: number | null = null;
   /** Whether a cancel or a redrive of it was sent in any queue. Both withdraw its letter from a queue of dead letters. */
