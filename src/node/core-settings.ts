@@ -34,6 +34,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     uploadIntervalMs: settings.uploadIntervalMs ?? 0,
     logCacheBytes: settings.logCacheBytes,
     blockCacheBytes: settings.blockCacheBytes,
+    fillsReleasedBuffers: settings.fillsReleasedBuffers,
     budgets: budgetsOf(settings),
     // The request may go to another node, and base64 makes it a third larger.
     cleaning: { thinningRequestBytesMax: Math.min(CLEANING_LIMITS.thinningRequestBytesMax, 0.75 * settings.requestBytesMax) },

@@ -6,6 +6,7 @@ import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from 
 import { concatBytes } from "../../src/lib/bytes.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { ManualClock } from "./manual-clock.ts";
+import { readInto } from "./read-into.ts";
 
 export class FaultyStore implements ObjectStore {
   readonly description = "faulty:";
@@ -26,6 +27,7 @@ export class FaultyStore implements ObjectStore {
   /** Returns true to make an existing key appear missing to reads. */
   hides: (key: string) => boolean = () => false;
   reversesLists = false;
+  isLocal = false;
   readonly inner: MemoryObjectStore;
 
   constructor(clock = new ManualClock()) {
@@ -49,10 +51,10 @@ export class FaultyStore implements ObjectStore {
     return sizeBytes === null ? null : { sizeBytes, sha256: null };
   }
 
-  async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
+  async read(key: string, range?: { readonly start: number; readonly end: number }, into?: Uint8Array): Promise<Uint8Array | null> {
     this.calls.push(`read ${key}`);
     await this.onRead(key);
-    return this.hides(key) ? null : this.inner.read(key, range);
+    return this.hides(key) ? null : readInto(await this.inner.read(key, range), into);
   }
 
   async size(key: string): Promise<number | null> {

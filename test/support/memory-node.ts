@@ -80,6 +80,7 @@ function memorySettings(): Settings {
     requestBytesMax: REQUEST_BYTES_DEFAULT,
     logCacheBytes: MIB,
     blockCacheBytes: MIB,
+    fillsReleasedBuffers: true,
     uploadBytes: 100 * MIB,
     uploadIntervalMs: null,
     scrubIntervalSeconds: 0,

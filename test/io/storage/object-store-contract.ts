@@ -199,6 +199,16 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
       test.each(cases)("[%d, %d) is clipped to the object", async (start, end) => {
         expect(await store.read("range/object", { start, end })).toEqual(whole.slice(start, end));
       });
+      test.each(cases)("[%d, %d) is the same with a buffer to read into, which only a local store must use", async (start, end) => {
+        const into = new Uint8Array(end - start).fill(0xff);
+        const bytes = await store.read("range/object", { start, end }, into);
+        expect(bytes).toEqual(whole.slice(start, end));
+        if (store.isLocal === true) expect(bytes.buffer).toBe(into.buffer);
+      });
+      test("an absent key is null with a buffer to read into", async () => {
+        for (const key of ["range/absent", "range", "range/object/below"])
+          expect(await store.read(key, { start: 0, end: 10 }, new Uint8Array(10))).toBeNull();
+      });
       test("any range of an empty object is empty", async () => {
         expect(await store.read("range/empty", { start: 0, end: 10 })).toEqual(new Uint8Array(0));
       });

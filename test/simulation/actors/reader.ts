@@ -1,7 +1,11 @@
 /** Reads streams in full, from known offsets and at the tail, in small and large pages. Also sends head and list requests. */
+import { BufferPool } from "../../../src/lib/buffer-pool.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { ClientActor } from "../clients/stage.ts";
 
 export class Reader extends ClientActor {
+  readonly #buffers = new BufferPool(MIB, { fillsReleased: true });
+
   protected async act(): Promise<void> {
     const { prng, stage } = this;
     const { name } = this.pickPlan();
@@ -18,8 +22,12 @@ export class Reader extends ClientActor {
     const tail = stage.model.knownTail(name);
     let from: number | "start" | "tail" = prng.pick(["start", "tail", prng.between(0, tail)] as const);
     for (let pages = prng.between(1, 8); pages > 0; pages--) {
-      const response = await stage.requests.read(name, from, bounds);
+      // Other readers would notice if the page's memory had got into a cache.
+      const loan = this.#buffers.openLoan();
+      const response = await stage.requests.read(name, from, { ...bounds, loan });
       if (response.kind !== "value") return;
+      if (!loan.isEmpty) stage.world.trace.count("page in pooled memory");
+      loan.release();
       if (response.value.isUpToDate && prng.chance(0.8)) return;
       from = response.value.next;
     }

@@ -3,6 +3,7 @@
 import { verifiedChunks } from "../../../src/io/storage/chunks.ts";
 import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../../src/io/storage/object-store.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
+import { readInto } from "../../support/read-into.ts";
 import type { ServiceLink } from "./service-link.ts";
 import type { SimBucket } from "./sim-bucket.ts";
 
@@ -16,6 +17,8 @@ const SHORT_PAGE_CHANCE = 0.3;
 
 export class SimObjectStore implements ObjectStore {
   readonly description = "sim://bucket";
+  /** It stands for a directory too. Only readers that have a loan notice a difference. */
+  readonly isLocal = true;
 
   constructor(
     private readonly bucket: SimBucket,
@@ -40,8 +43,8 @@ export class SimObjectStore implements ObjectStore {
     return sizeBytes === null ? null : { sizeBytes, sha256: null };
   }
 
-  read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
-    return this.link.call(`read ${key}`, "read", () => this.bucket.read(key, range));
+  read(key: string, range?: { readonly start: number; readonly end: number }, into?: Uint8Array): Promise<Uint8Array | null> {
+    return this.link.call(`read ${key}`, "read", () => readInto(this.bucket.read(key, range), into));
   }
 
   size(key: string): Promise<number | null> {

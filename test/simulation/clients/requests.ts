@@ -1,6 +1,7 @@
 /** The requests that actors can send. Each is reported to the model before it is sent and after its response. */
 
 import { PAGE_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
+import type { Loan } from "../../../src/lib/buffer-pool.ts";
 import type { RetentionChange } from "../../../src/metadata/commands/retention.ts";
 import type {
   AppendResult,
@@ -40,6 +41,7 @@ const NO_CONDITIONS: AppendConditions = { matchTail: null, streamSeq: null, time
 export interface ReadBounds {
   readonly recordsMax: number;
   readonly bytesMax: number;
+  readonly loan?: Loan | undefined;
 }
 
 const WHOLE_PAGES: ReadBounds = { recordsMax: 0, bytesMax: PAGE_BYTES_DEFAULT };

@@ -250,6 +250,8 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       sessionsMax: options.sessionsMax,
       recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? AMPLE_BUDGETS.recoveryBatchBytes,
       scrubIntervalMs: 0,
+      pooledReadBytesMin: 200,
+      fillsReleasedBuffers: true,
       budgets: {
         ...AMPLE_BUDGETS,
         inlineBytes: options.inlineBytes ?? AMPLE_BUDGETS.inlineBytes,

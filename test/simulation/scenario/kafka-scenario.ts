@@ -4,7 +4,9 @@ import { encodeFetchPage } from "../../../src/api/kafka/records/fetch-page.ts";
 import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
 import { compressionOf } from "../../../src/engine/kafka-batch/wrapping.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
+import { BufferPool } from "../../../src/lib/buffer-pool.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { readFetchedRecords } from "../../api/kafka/support/batches.ts";
@@ -31,6 +33,7 @@ const FAILED_REQUESTS_MAX = 20;
 const REQUEST_TIMEOUT_MS = 300_000;
 
 export class KafkaScenario {
+  readonly #buffers = new BufferPool(MIB, { fillsReleased: true });
   readonly #shared: KafkaStage;
   readonly #prng: Prng;
   readonly #deployment: Deployment;
@@ -114,8 +117,13 @@ export class KafkaScenario {
     while (page?.isUpToDate !== true) {
       const bytesMax = this.#prng.between(3000, 100_000);
       const request: ReadRequest = { name, from: page?.next ?? "start", recordsMax: 0, bytesMax, wrappedCodecs };
-      page = await this.#ask(name, (service) => service.read(request));
+      const read = await this.#ask(name, async (service) => {
+        const loan = this.#buffers.openLoan();
+        return { loan, page: await service.read({ ...request, loan }) };
+      });
+      page = read.page;
       records.push(...decode(page));
+      read.loan.release();
     }
     return { page, records };
   }
@@ -123,8 +131,11 @@ export class KafkaScenario {
   #fetchedOf({ slices, next }: ReadPage): ReadRecord[] {
     const { trace } = this.deps.stage.world;
     for (const { batch } of slices) if (batch.wrapped !== null) trace.count(`kafka batch wrapped, ${compressionOf(batch)}`);
-    const fetched = encodeFetchPage({ slices, next }, Number.POSITIVE_INFINITY).chunks.flatMap(readFetchedRecords);
-    return fetched.map(({ offset, timestampMs, body }) => ({ offset, createTimeMs: timestampMs, label: labelOf(body) }));
+    const loan = this.#buffers.openLoan();
+    const fetched = encodeFetchPage({ slices, next }, Number.POSITIVE_INFINITY, false, loan).chunks.flatMap(readFetchedRecords);
+    const records = fetched.map(({ offset, timestampMs, body }) => ({ offset, createTimeMs: timestampMs, label: labelOf(body) }));
+    loan.release();
+    return records;
   }
 
   async #ask<T>(name: string, operate: (service: StreamService) => MaybePromise<T>): Promise<T> {

@@ -9,10 +9,11 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { RecordCursor } from "../../../engine/records/record-batch-view.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline, type Steps, type WorkQueue } from "../../../lib/async/work-queue.ts";
+import type { Loan } from "../../../lib/buffer-pool.ts";
 import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/units.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
-import { encodePicoBinaryHeader, encodePicoBinaryRecord } from "../../../wire/pico-binary-batch.ts";
+import { encodePicoBinaryHeader, encodePicoBinaryRecord, PICO_BINARY_HEADER_BYTES } from "../../../wire/pico-binary-batch.ts";
 import type { Chunks } from "./chunks.ts";
 import { picoBinaryRecordParts, picoJsonRecordChunks } from "./large-records.ts";
 import { encodePicoJsonRecord } from "./pico-json-batch.ts";
@@ -27,6 +28,9 @@ const INLINE_BYTES_MAX = 128 * KIB;
 /** One step of an encoder ends after this many records or bytes. */
 const STEP_RECORDS = 128;
 const STEP_BYTES = 16 * KIB;
+
+/** The framing of a record in a binary page, with its segment, its event time and a few headers. */
+const BINARY_FRAMING_BYTES = 64;
 
 /** Runs the encoder of a page: immediately for a small page, in the work queue for a large one. */
 export function runEncoder<T>(work: WorkQueue, page: ReadPage, steps: Steps<T>): MaybePromise<T> {
@@ -88,13 +92,28 @@ export function* encodePicoJsonItems(page: ReadPage): Steps<string> {
   return items.join(",");
 }
 
+/** Returns a writer that probably has room for a binary page. That of a large page is in the loan's memory. */
+export function binaryPageWriter(recordCount: number, sizeBytes: number, loan?: Loan): ByteWriter {
+  if (isOversized({ sizeBytes })) return new ByteWriter();
+  const bytes = PICO_BINARY_HEADER_BYTES + sizeBytes + recordCount * BINARY_FRAMING_BYTES;
+  if (loan === undefined || isSmallPage(recordCount, sizeBytes)) return new ByteWriter(bytes);
+  const out = new ByteWriter(0);
+  out.moveTo(loan.take(bytes));
+  return out;
+}
+
 /** The records as part of a binary batch. `count` is given for the first part, which starts with the batch's header. */
-export function* encodePicoBinaryItems(page: ReadPage, count: number | null, withEventTimes: boolean): Steps<readonly Uint8Array[]> {
-  const out = new ByteWriter(1024);
+export function* encodePicoBinaryItems(
+  page: ReadPage,
+  count: number | null,
+  withEventTimes: boolean,
+  loan?: Loan,
+): Steps<readonly Uint8Array[]> {
+  const out = binaryPageWriter(page.recordCount, page.sizeBytes, loan);
   if (count !== null) encodePicoBinaryHeader(out, count);
   if (isOversized(page)) return [out.written(), ...recordsOf(page).flatMap((record) => picoBinaryRecordParts(record, withEventTimes))];
   yield* visitRecords(page, (cursor) => void encodePicoBinaryRecord(out, cursor.record(), withEventTimes));
-  return [out.copy()];
+  return [out.written()];
 }
 
 /** Returns the record bodies in order, treating null bodies as empty. Shares memory with the page. */
@@ -118,13 +137,13 @@ export class PageCache<T> {
 }
 
 /** A `PageCache` for an encoder that runs in steps. Readers that wait for the same page share one job. */
-export class SteppedPageCache<T> {
+export class SteppedPageCache<T, Deps = void> {
   readonly #encoded = new WeakMap<ReadPage, MaybePromise<T>>();
 
-  constructor(private readonly encode: (page: ReadPage) => Steps<T>) {}
+  constructor(private readonly encode: (page: ReadPage, deps: Deps) => Steps<T>) {}
 
-  get(work: WorkQueue, page: ReadPage): MaybePromise<T> {
-    const encoded = this.#encoded.get(page) ?? runEncoder(work, page, this.encode(page));
+  get(work: WorkQueue, page: ReadPage, deps: Deps): MaybePromise<T> {
+    const encoded = this.#encoded.get(page) ?? runEncoder(work, page, this.encode(page, deps));
     this.#encoded.set(page, encoded);
     return encoded;
   }

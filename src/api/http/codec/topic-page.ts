@@ -1,11 +1,15 @@
 /** Encodes the records of a topic-wide read. They look like a stream's, and also name their segment. */
+
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
+import type { Loan } from "../../../lib/buffer-pool.ts";
 import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/units.ts";
+import { sizeOf } from "../../../services/topics/segments/merge-runs.ts";
 import { encodePicoBinaryRecord } from "../../../wire/pico-binary-batch.ts";
 import { CHUNK_BYTES, type Chunks } from "./chunks.ts";
 import { picoBinaryRecordParts, picoJsonRecordChunks } from "./large-records.ts";
+import { binaryPageWriter } from "./page-encoding.ts";
 import { encodePicoJsonRecord } from "./pico-json-batch.ts";
 
 /** As version 1 (`pico-binary-batch.ts`), with a u32 segment id before each record. */
@@ -31,18 +35,23 @@ export function* topicJsonChunks(records: Records): Chunks {
 }
 
 /** The parts share the memory of large bodies. */
-export function* encodeTopicBinary(records: Records, withEventTimes = false): Steps<readonly Uint8Array[]> {
+export function* encodeTopicBinary(records: Records, withEventTimes = false, loan?: Loan): Steps<readonly Uint8Array[]> {
   const parts: Uint8Array[] = [];
-  let out = new ByteWriter(1024);
+  const copiedBytes = records.reduce((sum, { record }) => sum + (hasLargeBody(record) ? 0 : sizeOf(record)), 0);
+  let out = binaryPageWriter(records.length, copiedBytes, loan);
   out.u8(BINARY_VERSION);
   out.u32(records.length);
   yield* visit(records, (segmentId, record) => {
     out.u32(segmentId);
-    if ((record.body?.length ?? 0) <= CHUNK_BYTES) return encodePicoBinaryRecord(out, record, withEventTimes);
+    if (!hasLargeBody(record)) return encodePicoBinaryRecord(out, record, withEventTimes);
     parts.push(out.written(), ...picoBinaryRecordParts(record, withEventTimes));
     out = new ByteWriter();
   });
   return [...parts, out.written()];
+}
+
+function hasLargeBody({ body }: StoredRecord): boolean {
+  return body !== null && body.length > CHUNK_BYTES;
 }
 
 /** The bodies, one after another. */

@@ -1,7 +1,7 @@
 /** Requests and encodes one page of a Pico read. Shared by catch-up and live reads. */
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import type { WorkQueue } from "../../../lib/async/work-queue.ts";
+import type { BufferPool } from "../../../lib/buffer-pool.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -16,8 +16,9 @@ import {
   SteppedPageCache,
 } from "../codec/page-encoding.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
-import { type Body, sharedBody } from "../server/response.ts";
+import { type Body, encodeSharedBody, sharedBody } from "../server/response.ts";
 import { respondWhenEncoded } from "../server/response-budget.ts";
+import type { PicoContext } from "./context.ts";
 import type { DecodeMode } from "./decoded-read.ts";
 import { picoResponse } from "./responses.ts";
 
@@ -27,13 +28,15 @@ export type PicoFormat = "json" | "binary" | "raw";
 const jsonBodies = new SteppedPageCache<Body>(function* (page) {
   return isOversized(page) ? sharedBody(yield* collectPieces(picoJsonChunks(page))) : yield* encodePicoJsonPage(page);
 });
-const binaryBodies = new SteppedPageCache(function* (page) {
-  return sharedBody(yield* encodePicoBinaryItems(page, page.recordCount, false));
-});
-const timedBinaryBodies = new SteppedPageCache(function* (page) {
-  return sharedBody(yield* encodePicoBinaryItems(page, page.recordCount, true));
-});
+const binaryBodies = binaryBodyCache({ withEventTimes: false });
+const timedBinaryBodies = binaryBodyCache({ withEventTimes: true });
 const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
+
+function binaryBodyCache({ withEventTimes }: Pick<PicoRead, "withEventTimes">): SteppedPageCache<Body, BufferPool> {
+  return new SteppedPageCache((page, buffers) =>
+    encodeSharedBody(buffers, (loan) => encodePicoBinaryItems(page, page.recordCount, withEventTimes, loan)),
+  );
+}
 
 const FORMATS: readonly string[] = ["json", "binary", "raw"] satisfies PicoFormat[];
 
@@ -94,9 +97,12 @@ function isFormat(format: string): format is PicoFormat {
   return FORMATS.includes(format);
 }
 
-/** A 200 response with one page. Throws `bad_request` for an unknown format, and `unavailable` if a large page does not fit in memory. */
+/**
+ * A 200 response with one page, whose memory the body does not share. Throws `bad_request` for an unknown format, and `unavailable` if a
+ * large page does not fit in memory.
+ */
 export function pageResponse(
-  work: WorkQueue,
+  { work, buffers }: Pick<PicoContext, "work" | "buffers">,
   exchange: Exchange,
   page: ReadPage,
   read: Pick<PicoRead, "format" | "withEventTimes">,
@@ -109,7 +115,7 @@ export function pageResponse(
   const encode = (): MaybePromise<Body> => {
     if (format === "raw") return rawBodies.get(page);
     if (format === "json") return jsonBodies.get(work, page);
-    return (read.withEventTimes ? timedBinaryBodies : binaryBodies).get(work, page);
+    return (read.withEventTimes ? timedBinaryBodies : binaryBodies).get(work, page, buffers);
   };
   return respondWhenEncoded(exchange, page.sizeBytes, encode, respond);
 }

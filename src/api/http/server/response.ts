@@ -1,5 +1,7 @@
 /** Builds HTTP responses: their bodies, and the security and CORS headers that all of them share. */
 
+import type { Steps } from "../../../lib/async/work-queue.ts";
+import type { BufferPool, Loan } from "../../../lib/buffer-pool.ts";
 import { concatBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/units.ts";
 import type { Exchange, ResponseHeaders } from "./exchange.ts";
@@ -85,15 +87,22 @@ export function bodyOf(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   return isUnshared(bytes) ? bytes : new Uint8Array(bytes);
 }
 
-/** Concatenates the parts into a body that several responses can share. */
+/** Copies the parts into a body that several responses can share. It does not refer to their memory, which may be pooled. */
 export function sharedBody(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> | Blob {
   let size = 0;
   for (const part of parts) size += part.length;
   // A `Blob` is slow to build from many small parts.
   if (size >= SHARED_BODY_BYTES_MIN)
     return new Blob(size < parts.length * SHARED_BODY_BYTES_MIN ? [concatBytes(parts)] : parts.map(bodyOf));
-  const [only] = parts;
-  return parts.length === 1 && only !== undefined ? bodyOf(only) : concatBytes(parts);
+  return concatBytes(parts);
+}
+
+/** Like `sharedBody`, for an encoder that can write its parts to pooled memory. */
+export function* encodeSharedBody(buffers: BufferPool, encode: (loan: Loan) => Steps<readonly Uint8Array[]>): Steps<Body> {
+  const loan = buffers.openLoan();
+  const body = sharedBody(yield* encode(loan));
+  loan.release();
+  return body;
 }
 
 function isUnshared(bytes: Uint8Array): bytes is Uint8Array<ArrayBuffer> {
