@@ -16,7 +16,8 @@ const ORIGINS_MAX = 32;
 const INCOMPLETE_MARK = "?";
 const ORIGIN_PATTERN = /^([0-9a-z]{1,13})-(\d{1,15})-(\d{1,15})-(\d{1,15})$/;
 const FINISHED_OPENING = utf8Encoder.encode('{"queue":"');
-const FINISHED_PATTERN = /^\{"queue":"((?:[^"\\]|\\.)*)","ref":"[0-9a-z]{1,7}-(\d{1,15})-(\d{1,15})-(\d{1,15})","outcome":"/;
+/** The queue's name is a valid JSON string, and has no control characters. */
+const FINISHED_PATTERN = /^\{"queue":("(?:[^"\\\p{Cc}]|\\["\\])*"),"ref":"[0-9a-z]{1,7}-(\d{1,15})-(\d{1,15})-(\d{1,15})","outcome":"/u;
 /** Covers the longest name of a queue, and a reference. */
 const FINISHED_OPENING_BYTES_MAX = 4096;
 
@@ -65,7 +66,7 @@ export function sourceTagOf(source: string): string {
 
 /** Stands for the source in a finished job that names only its queue. `queue` is the stored name. */
 export function queueTagOf(queue: string): string {
-  return sourceTagOf(`queue ${JSON.stringify(queue)}`);
+  return sourceTagOf(`queue ${queue}`);
 }
 
 export function originsOf(record: CopyRecord): CopyOrigins {
@@ -73,6 +74,12 @@ export function originsOf(record: CopyRecord): CopyOrigins {
   if (text !== null) return parseOrigins(text);
   const origin = originOfLetter(record) ?? originOfFinishedJob(record);
   return origin === null ? NO_ORIGINS : { origins: [origin], isComplete: false };
+}
+
+/** Returns the stored name of the queue, or null if the record is not that of a finished job. */
+export function queueOfFinishedJob(record: CopyRecord): string | null {
+  const quotedQueue = matchFinishedJob(record)?.[1];
+  return quotedQueue === undefined ? null : JSON.parse(quotedQueue);
 }
 
 /** Returns the header's value for a copy of the job that was sent as `sent` at `origin`. */
@@ -139,13 +146,16 @@ function originOfLetter(record: CopyRecord): CopyOrigin | null {
   };
 }
 
-function originOfFinishedJob({ body }: CopyRecord): CopyOrigin | null {
-  if (body === null || !FINISHED_OPENING.every((byte, at) => body[at] === byte)) return null;
-  const opening = textOf(body.subarray(0, FINISHED_OPENING_BYTES_MAX));
-  const [, escapedQueue, segmentId, offset, timestampMs] = FINISHED_PATTERN.exec(opening) ?? [];
-  if (escapedQueue === undefined) return null;
-  const tag = sourceTagOf(`queue "${escapedQueue}"`);
+function originOfFinishedJob(record: CopyRecord): CopyOrigin | null {
+  const [, quotedQueue, segmentId, offset, timestampMs] = matchFinishedJob(record) ?? [];
+  if (quotedQueue === undefined) return null;
+  const tag = queueTagOf(JSON.parse(quotedQueue));
   return { tag, segmentId: Number(segmentId), offset: Number(offset), timestampMs: Number(timestampMs) };
+}
+
+function matchFinishedJob({ body }: CopyRecord): RegExpExecArray | null {
+  if (body === null || !FINISHED_OPENING.every((byte, at) => body[at] === byte)) return null;
+  return FINISHED_PATTERN.exec(textOf(body.subarray(0, FINISHED_OPENING_BYTES_MAX)));
 }
 
 function headerTextOf({ headers }: CopyRecord, name: string): string | null {

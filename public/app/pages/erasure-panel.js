@@ -42,11 +42,12 @@ export function makeErasurePanel() {
   return { root, show };
 }
 
-function describeProgress({ startedAtMs, milestone, keyCount, recordCount }) {
+function describeProgress({ startedAtMs, milestone, keyCount, recordCount, reached = [] }) {
   const start = `Started ${formatInstant(startedAtMs)} for ${formatNumberOf(keyCount, "key")}.`;
-  if (milestone !== "started" && recordCount === 0) return `${start} No record matched.`;
+  if (milestone !== "started" && recordCount === 0 && reached.length === 0) return `${start} No record matched.`;
   const count = `${formatNumberOf(recordCount, "record")} erased${milestone === "started" ? " so far" : ""}.`;
-  return `${start} ${count} ${MEANINGS[milestone] ?? ""}`;
+  const copies = reached.length === 0 ? "" : ` Also reached: ${reached.join(", ")}.`;
+  return `${start} ${count}${copies} ${MEANINGS[milestone] ?? ""}`;
 }
 
 function describeStage({ stage, note, isFailing }) {

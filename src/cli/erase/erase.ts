@@ -26,7 +26,7 @@ export const ERASE_COMMAND: CommandDetails = {
     "Erases every record so far that has one of the keys, with its payload and its row in the table. Writers and readers go on, and " +
       "other records keep their positions. It cannot be undone, so on a terminal it asks first.",
     'Prints "started", then "unreadable" once no request returns the records, and "gone" once their bytes are deleted. On stderr it ' +
-      "names the places that it does not reach, such as backups. The server goes on if the command is stopped.",
+      "lists the copies that it has reached, such as dead letters, and those that it has not, such as backups. The server goes on if the command is stopped.",
     "Without a key, it follows the latest erasure. Each erasure reads the whole stream, so pass many keys at once.",
   ],
   operands: [STREAM_OPERAND],
@@ -103,15 +103,20 @@ async function hasInput({ input, clock }: ProgramProcess): Promise<boolean> {
 
 async function follow(self: ProgramProcess, erasures: ErasureRequests, first: ErasureStatus, until: ErasureMilestone): Promise<void> {
   const printChange = changePrinter(self);
-  const namedPlaces = new Set<string>();
+  const printedPlaces = new Set<string>();
   let hasMatchedNothing = false;
-  const onStatus = (status: ErasureStatus): void => {
-    for (const place of status.unreached.filter((each) => !namedPlaces.has(each))) {
-      namedPlaces.add(place);
-      printNote(self, `not reached: ${place}`);
+  const printPlaces = ({ reached = [], unreached }: ErasureStatus): void => {
+    for (const line of [...reached.map((place) => `reached: ${place}`), ...unreached.map((place) => `not reached: ${place}`)]) {
+      if (!printedPlaces.has(line)) printNote(self, line);
+      printedPlaces.add(line);
     }
+  };
+  const onStatus = (status: ErasureStatus): void => {
+    const isUnreadable = hasReached(status, "unreadable");
+    // Until then, the server has yet to learn what the queues have.
+    if (isUnreadable || until === "started") printPlaces(status);
     if (status.note !== "") printChange(describeStage(status));
-    hasMatchedNothing = hasReached(status, "unreadable") && status.recordCount === 0;
+    hasMatchedNothing = isUnreadable && status.recordCount === 0 && (status.reached ?? []).length === 0;
   };
 
   await printLines(self, [`started id=${first.id} keys=${first.keyCount}`]);

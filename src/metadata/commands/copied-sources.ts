@@ -25,8 +25,10 @@ export const CopyFacts = struct({
   queuesWithPausedKeys: varint,
   queuesWithChildren: varint,
   queuesWithParents: varint,
-  /** The records with one of the keys that stay, because they do not say from which source their jobs first came. */
+  /** The records, outputs and steps that may be of erased jobs and stay, mostly because their key or first source is unknown. */
   unattributedCount: varint,
+  /** The outputs that deleted queues have left as real streams. */
+  leftOutputCount: varint,
   /** The streams of copies that were protected after the request. */
   protectedStreamCount: varint,
 });

@@ -6,27 +6,15 @@ import { Eraser, type EraserDeps } from "../../services/erasure/eraser.ts";
 import type { StorageSetup } from "../../services/erasure/unreached.ts";
 import type { FileStore } from "../../services/export/file-service.ts";
 import { deleteLateTableFiles } from "../../services/export/table-erasure.ts";
+import type { Queues } from "../../services/queues/service/queues.ts";
 import type { NodeContext } from "./components.ts";
 import type { StoreMaintenance } from "./store-maintenance.ts";
 
-interface Services extends Pick<EraserDeps, "cluster" | "queues" | "isAllowed" | "isServing" | "isPostponed"> {
+interface Services extends Pick<EraserDeps, "cluster" | "isAllowed" | "isServing" | "isPostponed"> {
+  readonly queues: Queues;
   /** It refuses to change a root that belongs to another cluster. */
   readonly fileStore: FileStore;
 }
-
-const NO_COPIES = {
-  deadLetterCount: 0,
-  keptJobCount: 0,
-  finishedRecordCount: 0,
-  clearedJobCount: 0,
-  clearedQueueCount: 0,
-  queuesWithSchedules: 0,
-  queuesWithPausedKeys: 0,
-  queuesWithChildren: 0,
-  queuesWithParents: 0,
-  unattributedCount: 0,
-  protectedStreamCount: 0,
-};
 
 export function createEraser(context: NodeContext, { merging, gc, sweeper }: StoreMaintenance, services: Services): Eraser {
   const { store, wal, metadata, budgets } = context;
@@ -45,7 +33,7 @@ export function createEraser(context: NodeContext, { merging, gc, sweeper }: Sto
     gc,
     sweeper,
     storesOf,
-    eraseRemains: async () => ({ further: [], copies: NO_COPIES }),
+    eraseRemains: (scopeId) => services.queues.eraseRemains(scopeId),
     deleteLateTableFiles: (scopeId) => deleteLateTableFiles({ metadata, store: services.fileStore }, scopeId),
   });
 }

@@ -6,6 +6,7 @@ import { followingOf, isEarlierStage, progressFinder, type RequestProgress, slow
 import type { View } from "../../metadata/state/view.ts";
 import type { ErasureMilestone, ErasureStage, ErasureStatus } from "../../wire/erasure.ts";
 import { ticketNote } from "./erased-payloads.ts";
+import { listReached } from "./queue-copies.ts";
 import { listUnreached, type StorageSetup } from "./unreached.ts";
 
 /** The last milestone that an erasure has reached when it is in each stage. */
@@ -35,11 +36,14 @@ export function describeErasure(view: View, setup: StorageSetup, scopeId: number
   if (summary === null) return null;
   const { following, ...shown } = summary;
   const sources = scope?.erasure?.sources ?? sourcesOf(view, scopeId);
-  const unreached = listUnreached(view, setup, scopeId, { sources, copies: following?.copies ?? null });
+  const copies = following?.copies ?? null;
+  const leavesCopies = requestId === undefined && scope?.erasure !== undefined && isWithoutRequests(scope.erasure);
+  const unreached = listUnreached(view, setup, scopeId, { sources, copies, leavesCopies });
   return {
     ...shown,
     historyTag: `${scopeId}-${view.lossHistory.tag ?? 0}`,
     milestone: MILESTONES[shown.stage],
+    reached: listReached(copies),
     unreached: following?.hasAbandonedCopies ? [ABANDONED_COPIES, ...unreached] : unreached,
   };
 }

@@ -46,6 +46,12 @@ describe("its output", () => {
     });
   });
 
+  test("has one list of what was reached and what was not, once the records are unreadable", async () => {
+    const lists = { recordCount: 0, reached: ["2 dead letters"], unreached: ["schedules", "backups"] };
+    const { errors } = await erase(["--key", "c2"], [STARTED, { ...UNREADABLE, ...lists }, { ...GONE, ...lists }]);
+    expect(errors).toBe("pico: reached: 2 dead letters\npico: not reached: schedules\npico: not reached: backups\n");
+  });
+
   test("ends at --until", async () => {
     expect(await erase(["-k", "c2", "--until", "started"], [STARTED])).toMatchObject({ exitCode: 0, output: "started id=40 keys=1\n" });
   });

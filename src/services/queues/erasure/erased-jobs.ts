@@ -1,32 +1,35 @@
 /**
  * Searches one queue for erased jobs, and cancels them. `service/erased-job-removal.ts` decides which searches run, and in which order.
- * There are three kinds, and each goes in steps of one page:
+ * There are four kinds, and each goes in steps of one page:
  * - `gaps`: the queue's source has been erased. A job that the queue has ingested is erased if its record is missing. The backlog needs no
  *   search, because the cursor passes over gaps.
- * - `copies`: the source receives dead letters, and still has those of erased jobs. Each is a job of this queue, in any state.
+ * - `copies`: the source receives dead letters or finished jobs, and still has those of erased jobs. Each is a job of this queue, in any state.
  * - `letters`: the queue's own streams of dead letters and of private jobs. An erased job there is dead, or runs from that record.
+ * - `finished`: the queue's streams of finished jobs that other queues read. It cancels nothing, and only tells whether they have a copy.
  *
  * Nothing about the search is stored. The caller passes each step the progress that the previous one has returned, which stays valid if
  * the queue is unloaded or moves, because a response waits until the step's changes are durable.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { withForks } from "../../../metadata/apply/erased-streams.ts";
-import { streamsOf } from "../../cluster/units.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import { causeOfMissing, erasedEndOf, type QueueContext, type StreamOffsets, sentJobOfEntry } from "../core/context.ts";
 import { type EndingJob, jobAtPosition, jobOfRecord } from "../core/endings/ending-job.ts";
 import { type CauseOfMissing, endJobs } from "../core/endings/endings.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { hasUnknownResult, learnResults } from "../core/stored-result.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
-import { scopeNameOf } from "../definitions/directory.ts";
+import { queuesOf } from "../definitions/directory.ts";
 import { isErasedRecord } from "../definitions/erased-letters.ts";
 import { isDeadLetterOf } from "../definitions/record-headers.ts";
+import type { Finished } from "../finished/wiring.ts";
 import { ingestedOffsets, readRecords } from "../jobs/job-list.ts";
 import type { Outputs } from "../results/outputs.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { Watchers } from "../workflows/children/watchers.ts";
+import { finishedStreamsOf } from "./copy-streams.ts";
 import { type ErasureReach, isErasedCopy } from "./erased-copies.ts";
+import { storeFinishedJobs } from "./queue-remains.ts";
 
 const PAGE_RECORDS = 1000;
 const LISTED_STATES = ["ready", "delayed", "leased", "dead"] as const;
@@ -39,7 +42,7 @@ interface StreamRange {
 }
 
 export interface Search extends ErasureReach {
-  readonly kind: "gaps" | "copies" | "letters";
+  readonly kind: "gaps" | "copies" | "letters" | "finished";
   /** Where the previous search of this kind has ended in this queue. */
   readonly searchedTails: StreamOffsets;
 }
@@ -63,6 +66,7 @@ interface SearchedPage {
 interface ErasedJobsDeps {
   readonly intake: Intake;
   readonly deadLetters: DeadLetters;
+  readonly finished: Finished;
   readonly outputs: Outputs;
   readonly watchers: Watchers;
 }
@@ -74,8 +78,9 @@ export class ErasedJobs {
   ) {}
 
   /** Takes the next step, or the first one if `progress` is null. Returns the same progress if the step must be repeated later. */
-  async step(search: Search, progress: SearchProgress | null): Promise<SearchProgress> {
+  async step(search: Search, progress: SearchProgress | null): Promise<SearchProgress | null> {
     this.deps.intake.followView();
+    if (progress === null && search.kind === "finished" && !(await storeFinishedJobs(this.deps.finished))) return null;
     let next = progress ?? (await (search.kind === "gaps" ? this.#planGaps() : this.#planCopies(search)));
     const [range, ...others] = next.ranges;
     if (range !== undefined) {
@@ -134,18 +139,25 @@ export class ErasedJobs {
 
   /** A search of the dead letters includes the streams which the queue has used earlier. */
   async #planCopies({ kind, searchedTails }: Search): Promise<SearchProgress> {
-    const { state, cluster } = this.context;
+    const { state } = this.context;
     if (kind === "letters" && !state.hasHadLetters) return { ranges: [], tails: [], hasMetCopy: false };
-    const { index } = this.deps.deadLetters.reader;
-    const tails = [...(await (kind === "letters" ? index.readTails() : cluster.requireTails(state.config.settings.source)))];
+    const tails = await this.#tailsFor(kind);
     // A segment that has just been added needs its cursor.
     this.deps.intake.followView();
     const searched = new Map(searchedTails);
-    const firstOffsetOf = (streamId: number): number => (kind === "letters" ? 0 : state.firstUnsettledOffset(streamId));
+    const firstOffsetOf = (streamId: number): number => (kind === "copies" ? state.firstUnsettledOffset(streamId) : 0);
     const ranges = tails
       .map(([streamId, to]) => ({ streamId, from: Math.max(searched.get(streamId) ?? 0, firstOffsetOf(streamId)), to }))
       .filter(({ from, to }) => from < to);
     return { ranges, tails, hasMetCopy: false };
+  }
+
+  async #tailsFor(kind: Search["kind"]): Promise<StreamOffsets> {
+    const { state, view, cluster } = this.context;
+    if (kind === "letters") return [...(await this.deps.deadLetters.reader.index.readTails())];
+    const hasReaders = (name: string): boolean => queuesOf(view, name).length > 0;
+    const names = kind === "copies" ? [state.config.settings.source] : finishedStreamsOf(this.context).filter(hasReaders);
+    return (await Promise.all(names.map((name) => cluster.requireTails(name)))).flatMap((tails) => [...tails]);
   }
 
   async #searchCopies(search: Search, { streamId, from, to }: StreamRange): Promise<SearchedPage> {
@@ -154,26 +166,32 @@ export class ErasedJobs {
     if (start >= to) return { next: to, hasCopy: false };
 
     const page = await records.readRange(streamId, start, Math.min(to, start + PAGE_RECORDS));
-    const candidates = page.records.filter((record) => search.kind === "copies" || isDeadLetterOf(queueId, record));
+    const candidates = page.records.filter((record) => search.kind !== "letters" || isDeadLetterOf(queueId, record));
     const verdicts = await Promise.all(
       candidates.map((record) => isErasedRecord(view, streamId, record) || isErasedCopy(this.context, search, record)),
     );
     const copies = candidates.filter((_, at) => verdicts[at]);
-    if (copies.length === 0) return { next: page.next, hasCopy: false };
+    if (copies.length === 0 || search.kind === "finished") return { next: page.next, hasCopy: copies.length > 0 };
 
     // The dead letters go first, so that none of them can be redriven after the redriven jobs have been cancelled.
     if (search.kind === "letters") {
       if (!(await this.#finishBatchOfLetters())) return { next: from, hasCopy: true };
       await this.deps.deadLetters.actions.cancelErased(streamId, copies);
     }
+    if (!supports(view, "queueRecord10")) await this.#makeRoomForOverrides(streamId, copies);
+    const positions = copies.map((record) => ({ streamId, offset: record.offset, record }));
+    const isDone = await this.#end(positions, "cancelled", ({ record, ...position }) => this.#takeJob(position, record));
+    return { next: isDone ? page.next : from, hasCopy: true };
+  }
+
+  /** Release 0.11.0 needs one of the limited overrides for each erased record that the queue has not read. */
+  async #makeRoomForOverrides(streamId: number, copies: readonly StoredRecord[]): Promise<void> {
+    const { state } = this.context;
     const isUnread = ({ offset }: StoredRecord): boolean =>
       !state.hasJobAt({ streamId, offset }) && state.statusOf(streamId, offset) === "waiting";
     // A job that has been read needs no override. A dead-letter queue often has no worker, which would free some.
     if (state.overrides.isFull(streamId)) await this.deps.intake.fillBeyondBudget(() => !copies.some(isUnread));
     if (copies.some(isUnread)) state.overrides.requireRoom(streamId);
-    const positions = copies.map((record) => ({ streamId, offset: record.offset, record }));
-    const isDone = await this.#end(positions, "cancelled", ({ record, ...position }) => this.#takeJob(position, record));
-    return { next: isDone ? page.next : from, hasCopy: true };
   }
 
   /**
@@ -191,11 +209,12 @@ export class ErasedJobs {
 
   /** Returns the job that the queue has made or will make of the record, or null if there is none. One that is unread gets an override. */
   #takeJob(position: Position, record: StoredRecord): EndingJob | null {
-    const { state, queue } = this.context;
+    const { state, view, queue } = this.context;
     const { streamId, offset } = position;
     if (!state.hasJobAt(position)) {
       if (state.isRemoved(position) || state.statusOf(streamId, offset) === "settled") return null;
-      state.overrides.put({ streamId, offset, override: "skip" });
+      if (supports(view, "queueRecord10")) state.overrides.skipErased(streamId, offset);
+      else state.overrides.put({ streamId, offset, override: "skip" });
     }
     const attempts = state.entries.find(streamId, offset)?.attempts ?? 0;
     return { ...jobOfRecord(queue, sentJobOfEntry(this.context, position, record), position, attempts), isErased: true };
@@ -226,12 +245,4 @@ export class ErasedJobs {
     if (appender.failure !== null && positions.some(isBeingAppended)) throw unavailable(appender.failure);
     return endable.length === positions.length;
   }
-}
-
-/** Returns the names of the streams and topics that may have dead letters of this queue, which includes their forks. */
-export function letterStreamsOf({ state, view }: QueueContext): string[] {
-  const { deadLetters } = state.config.settings;
-  const earlier = [...state.cursors].flatMap(([streamId, { kind }]) => (kind === "letters" ? (view.streamById(streamId) ?? []) : []));
-  const streams = [...streamsOf(view, deadLetters), ...earlier].flatMap((entry) => withForks(view, entry));
-  return [...new Set([deadLetters, ...streams.map((entry) => scopeNameOf(view, entry))])];
 }

@@ -4,35 +4,45 @@
  * - `records`, before the first gap appears. The queues that send dead letters to the stream cancel those that are about to be erased. They
  *   count their dead letters by offset, so a gap must be one that they have cancelled.
  * - `readers`. The queues that read the stream cancel their erased jobs and the dead letters of those. So do the queues that read these
- *   dead letters, and so on.
+ *   dead letters or their finished jobs, and so on. A further erasure needs only the first of these, because it removes cancelled copies.
  *
  * A job can move during the search, as it dies or is redriven, but each move ends in a record that is searched. So the searches run in
  * rounds, each over the records that are new since the last, until a whole round has met no copy of an erased job.
+ *
+ * After that, `eraseRemains` plans the further erasures (`erasure/remains-plan.ts`).
  *
  * The progress is only in memory, so another node searches again from the start.
  */
 import type { Clock } from "../../../lib/clock.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { Erasure } from "../../../metadata/state/erasure.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { StreamOffsets } from "../core/context.ts";
+import { firstEndsOf, requestedTargetsOf } from "../definitions/copied-sources.ts";
 import { queuesAffectedBy, queuesOf, sendersAffectedBy } from "../definitions/directory.ts";
+import { findCopyStreams, laterTagsOf } from "../erasure/copy-streams.ts";
+import { noteDeletedQueue } from "../erasure/deleted-queues.ts";
+import type { ErasureReach } from "../erasure/erased-copies.ts";
 import type { Search, SearchProgress } from "../erasure/erased-jobs.ts";
+import { type PreparationCalls, prepareErasure } from "../erasure/preparation.ts";
+import { type PlanCalls, type Remains, RemainsPlan } from "../erasure/remains-plan.ts";
 
 /** `removeSome` begins no further step after this long, so that its caller can turn to other work. */
 const TURN_MS = 2000;
 
 interface RemovalDeps {
   readonly clock: Clock;
-  readonly metadata: Pick<Metadata, "view">;
+  readonly metadata: Metadata;
+  readonly cluster: ClusterStreams;
 }
 
 /** These have no response if the queue has been deleted. */
-interface RemovalCalls {
-  readonly cancelErased: OwnerCall<[search: Search, progress: SearchProgress | null], SearchProgress>;
-  readonly letterStreams: OwnerCall<[], string[]>;
+interface RemovalCalls extends PlanCalls, PreparationCalls {
+  readonly cancelErased: OwnerCall<[search: Search, progress: SearchProgress | null], SearchProgress | null>;
 }
 
 interface PendingSearch {
@@ -46,7 +56,7 @@ interface Removal extends Pick<Erasure, "id" | "stage"> {
   /** What is left of the current round. */
   pending: PendingSearch[];
   needsAnotherRound: boolean;
-  letterStreams: readonly string[];
+  reach: ErasureReach;
   /** Where the searches that have ended did so, by `keyOf`. */
   readonly searchedTails: Map<string, StreamOffsets>;
 }
@@ -54,6 +64,7 @@ interface Removal extends Pick<Erasure, "id" | "stage"> {
 export class ErasedJobRemoval {
   /** By scope id. */
   readonly #removals = new Map<number, Removal>();
+  readonly #plans = new Map<number, Pick<Erasure, "id" | "stage"> & { readonly plan: RemainsPlan }>();
 
   constructor(
     private readonly deps: RemovalDeps,
@@ -69,7 +80,7 @@ export class ErasedJobRemoval {
     this.#forgetEndedRemovals();
     const erasure = tableExportOf(metadata.view, scopeId)?.erasure;
     if (erasure === undefined) return true;
-    const removal = this.#removals.get(scopeId) ?? newRemoval(erasure);
+    const removal = this.#removals.get(scopeId) ?? newRemoval(scopeId, erasure);
     this.#removals.set(scopeId, removal);
 
     const untilMs = clock.monotonicMs() + TURN_MS;
@@ -77,10 +88,39 @@ export class ErasedJobRemoval {
       if (clock.monotonicMs() >= untilMs) return false;
       const [search] = removal.pending;
       if (search === undefined) await this.#planRound(scopeId, erasure, removal);
-      else if (!(await this.#takeStep(scopeId, removal, search))) return false;
+      else if (!(await this.#takeStep(removal, search))) return false;
     }
     this.#removals.delete(scopeId);
     return true;
+  }
+
+  /** Returns the further erasures, or null if it must be called again. Call it in the stage `readers`, once no erased job is left. */
+  async eraseRemains(scopeId: number): Promise<Remains | null> {
+    const { clock, metadata, cluster } = this.deps;
+    const { view } = metadata;
+    this.#forgetEndedRemovals();
+    const erasure = tableExportOf(view, scopeId)?.erasure;
+    if (erasure === undefined) return null;
+    const plan = this.#plans.get(scopeId)?.plan ?? (await RemainsPlan.begin({ clock, view, cluster }, this.calls, scopeId));
+    this.#plans.set(scopeId, { id: erasure.id, stage: erasure.stage, plan });
+    const remains = await plan.continueUntil(clock.monotonicMs() + TURN_MS);
+    if (remains !== null) this.#plans.delete(scopeId);
+    return remains;
+  }
+
+  /** Throws unless the caller may erase the copies too. Call it before the ends of a request are read. */
+  prepare(name: string, mayErase: (name: string) => boolean): Promise<void> {
+    const { metadata, cluster } = this.deps;
+    return prepareErasure({ view: metadata.view, cluster }, this.calls, name, mayErase);
+  }
+
+  /** Call it before a queue is deleted, so that later erasures find what it leaves. `owned` are the streams that are deleted with it. */
+  async prepareDelete(queueId: number, source: string, owned: readonly string[]): Promise<void> {
+    if (owned.includes(source) || !supports(this.deps.metadata.view, "furtherErasures")) return;
+    const letters = (await this.calls.letterStreams(queueId, []))?.result ?? [];
+    const finished = (await this.calls.finishedStreams(queueId, []))?.result ?? [];
+    const staying = [...letters, ...finished].filter((name) => !owned.includes(name));
+    await noteDeletedQueue(this.deps, source, staying);
   }
 
   async #planRound(scopeId: number, erasure: Erasure, removal: Removal): Promise<void> {
@@ -88,39 +128,37 @@ export class ErasedJobRemoval {
     if (erasure.stage === "records") removal.pending = searchesOf(sendersAffectedBy(view, scopeId, erasure), "letters");
     else {
       const queues = queuesAffectedBy(view, scopeId, erasure);
-      const letterStreams = await this.#findLetterStreams(queues);
-      // The earlier rounds could not recognize the copies that have come through a stream which they did not know.
-      if (letterStreams.some((name) => !removal.letterStreams.includes(name))) removal.searchedTails.clear();
-      removal.letterStreams = letterStreams;
-      const readers = letterStreams.flatMap((name) => queuesOf(view, name));
-      removal.pending = [
-        ...searchesOf(queues, "gaps").filter((search) => !removal.searchedTails.has(keyOf(search))),
-        ...searchesOf(queues, "letters"),
-        ...searchesOf(readers, "copies", "letters"),
-      ];
+      const ofCopies = requestedTargetsOf(view, scopeId).length === 0 ? [] : await this.#planSearchesOfCopies(erasure, queues, removal);
+      removal.pending = [...searchesOf(queues, "gaps").filter((search) => !removal.searchedTails.has(keyOf(search))), ...ofCopies];
     }
     removal.needsAnotherRound = false;
   }
 
-  /** Returns the names of the streams that get the dead letters of these queues, of the queues that read those, and so on. */
-  async #findLetterStreams(queues: readonly StreamEntry[]): Promise<string[]> {
-    const names = new Set<string>();
-    const queueIds = new Set(queues.map(({ streamId }) => streamId));
-    for (const queueId of queueIds) {
-      for (const name of (await this.calls.letterStreams(queueId, []))?.result ?? []) {
-        names.add(name);
-        for (const { streamId } of queuesOf(this.deps.metadata.view, name)) queueIds.add(streamId);
-      }
+  async #planSearchesOfCopies(erasure: Erasure, queues: readonly StreamEntry[], removal: Removal): Promise<PendingSearch[]> {
+    const { view } = this.deps.metadata;
+    const { scopeId } = removal.reach;
+    const streams = await findCopyStreams(view, this.calls, scopeId, erasure);
+    const { letterStreams, finishedStreams } = streams;
+    // The earlier rounds could not recognize the copies that have come through a stream which they did not know.
+    if (letterStreams.some((name) => !removal.reach.letterStreams.includes(name))) removal.searchedTails.clear();
+    const readers = [...new Set([...letterStreams, ...finishedStreams])].flatMap((name) => queuesOf(view, name));
+    if (!supports(view, "furtherErasures")) {
+      removal.reach = { scopeId, letterStreams };
+      return [...searchesOf(queues, "letters"), ...searchesOf(readers, "copies", "letters")];
     }
-    return [...names];
+    removal.reach = { scopeId, letterStreams, laterTags: laterTagsOf(view, tableExportOf(view, scopeId)?.name ?? "", streams) };
+    // A redrive may have moved a job to the source while the request was being stored. That copy lies beyond the request's ends.
+    const firstEnds = [...firstEndsOf(view, scopeId)];
+    for (const search of searchesOf(queues, "copies")) removal.searchedTails.getOrInsert(keyOf(search), firstEnds);
+    return [...searchesOf(queues, "copies", "letters", "finished"), ...searchesOf(readers, "copies", "letters", "finished")];
   }
 
   /** Returns false if the queue is waiting for a write. */
-  async #takeStep(scopeId: number, removal: Removal, search: PendingSearch): Promise<boolean> {
+  async #takeStep(removal: Removal, search: PendingSearch): Promise<boolean> {
     const { queueId, kind, progress } = search;
-    const { letterStreams } = removal;
     const searchedTails = removal.searchedTails.get(keyOf(search)) ?? [];
-    const next = (await this.calls.cancelErased(queueId, [{ scopeId, letterStreams, kind, searchedTails }, progress]))?.result;
+    const next = (await this.calls.cancelErased(queueId, [{ ...removal.reach, kind, searchedTails }, progress]))?.result;
+    if (next === null) return false;
     if (next?.hasMetCopy === true) removal.needsAnotherRound = true;
     if (next === undefined || next.ranges.length === 0) {
       removal.searchedTails.set(keyOf(search), next?.tails ?? []);
@@ -133,15 +171,17 @@ export class ErasedJobRemoval {
   }
 
   #forgetEndedRemovals(): void {
-    for (const [scopeId, { id, stage }] of this.#removals) {
-      const erasure = tableExportOf(this.deps.metadata.view, scopeId)?.erasure;
-      if (erasure?.id !== id || erasure.stage !== stage) this.#removals.delete(scopeId);
+    for (const byScopeId of [this.#removals, this.#plans]) {
+      for (const [scopeId, { id, stage }] of byScopeId) {
+        const erasure = tableExportOf(this.deps.metadata.view, scopeId)?.erasure;
+        if (erasure?.id !== id || erasure.stage !== stage) byScopeId.delete(scopeId);
+      }
     }
   }
 }
 
-function newRemoval({ id, stage }: Erasure): Removal {
-  return { id, stage, pending: [], needsAnotherRound: true, letterStreams: [], searchedTails: new Map() };
+function newRemoval(scopeId: number, { id, stage }: Erasure): Removal {
+  return { id, stage, pending: [], needsAnotherRound: true, reach: { scopeId, letterStreams: [] }, searchedTails: new Map() };
 }
 
 function searchesOf(queues: readonly StreamEntry[], ...kinds: Search["kind"][]): PendingSearch[] {

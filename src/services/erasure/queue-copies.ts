@@ -1,0 +1,52 @@
+/** Lists the copies that queues have made of an erasure's records: those that it removes, and those that it leaves. */
+import { formatCount } from "../../lib/format-count.ts";
+import type { CopyFacts } from "../../metadata/commands/copied-sources.ts";
+
+export function listReached(copies: CopyFacts | null): string[] {
+  if (copies === null) return [];
+  const { deadLetterCount, keptJobCount, finishedRecordCount, clearedJobCount, clearedQueueCount } = copies;
+  return withoutEmpty([
+    [deadLetterCount, formatCount(deadLetterCount, "dead letter")],
+    [keptJobCount, formatCount(keptJobCount, "finished job")],
+    [finishedRecordCount, `${formatCount(finishedRecordCount, "record")} in streams of finished jobs`],
+    [clearedJobCount, `the results and steps of ${formatCount(clearedJobCount, "job")} in ${formatCount(clearedQueueCount, "queue")}`],
+  ]);
+}
+
+export function listUnreachedInQueues(copies: CopyFacts): string[] {
+  const { queuesWithChildren, queuesWithParents, queuesWithSchedules, queuesWithPausedKeys } = copies;
+  const { protectedStreamCount, unattributedCount, leftOutputCount } = copies;
+  const queues = (count: number): string => formatCount(count, "queue");
+  return withoutEmpty([
+    [
+      protectedStreamCount,
+      `the copies in ${formatCount(protectedStreamCount, "protected stream")}; turn that off, and erase the keys again`,
+    ],
+    [
+      unattributedCount,
+      `${formatCount(unattributedCount, "item")} that queues cannot trace to a key and source, or cannot change; ` +
+        "erase their streams of dead letters and finished jobs too, and discard old results",
+    ],
+    [leftOutputCount, `the results of ${formatCount(leftOutputCount, "job")} of deleted queues; delete their streams, or let them expire`],
+    [queuesWithChildren, `child jobs with another key or source, which ${queues(queuesWithChildren)} may have sent; erase those too`],
+    [
+      queuesWithParents,
+      `results in parents with another key or source, which ${queues(queuesWithParents)} may have returned; erase those too`,
+    ],
+    [queuesWithSchedules, `the schedules of ${queues(queuesWithSchedules)}; remove any for these keys with pico queue unschedule`],
+    [queuesWithPausedKeys, `the audit log's lines about the keys that were paused in ${queues(queuesWithPausedKeys)}`],
+  ]);
+}
+
+/** For an erasure that began while the cluster had nodes of 0.11.0. It has not asked the queues what they have. */
+export function listAllCopies(queueCount: number): string[] {
+  return [
+    `the keys, steps, messages and results that its queues (${queueCount}) have stored; erase the keys again once every node is upgraded`,
+    "the queues' streams of dead letters and finished jobs, and those of any queues that read them; erase those streams too",
+    "any child jobs and schedules of the queues, and the audit log's lines about paused keys",
+  ];
+}
+
+function withoutEmpty(places: readonly (readonly [count: number, text: string])[]): string[] {
+  return places.filter(([count]) => count > 0).map(([, text]) => text);
+}

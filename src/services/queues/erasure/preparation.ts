@@ -1,0 +1,80 @@
+/** What must precede a request for an erasure: the checks of the streams that it would go on to, and the append of late copies. */
+import { queueOfFinishedJob } from "../../../domain/copy-origins.ts";
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { deletedSourcesOf } from "../../../metadata/apply/erased-streams.ts";
+import { supports } from "../../../metadata/commands/features.ts";
+import { isHiddenStream } from "../../../metadata/state/entries.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { DEAD_LETTER_HEADERS, defaultDeadLetters } from "../../../wire/queue-settings.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+import type { OwnerCall } from "../../cluster/owner-calls.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import { isProtectedName, protectedError } from "../../streams/protection.ts";
+import { deadLetterSenders } from "../definitions/directory.ts";
+import { queueStreamName } from "../definitions/queue-service.ts";
+import { headerText } from "../definitions/record-headers.ts";
+import { type CopyStreamCalls, findCopyStreams } from "./copy-streams.ts";
+
+/** This many of a stream's latest records are read, to see which queues are appending to it. */
+const LATEST_RECORDS = 100;
+
+interface PreparationDeps {
+  readonly view: View;
+  readonly cluster: ClusterStreams;
+}
+
+export interface PreparationCalls extends CopyStreamCalls {
+  /** Resolves once the stream or topic has what the queue makes of the jobs that have ended so far. */
+  readonly storeCopies: OwnerCall<[name: string], null>;
+}
+
+/** Call it before the request's ends are read. `mayErase` tells whether the caller may erase another stream. */
+export async function prepareErasure(
+  deps: PreparationDeps,
+  calls: PreparationCalls,
+  name: string,
+  mayErase: (name: string) => boolean,
+): Promise<void> {
+  if (!supports(deps.view, "furtherErasures")) return;
+  await requireErasableCopies(deps.view, calls, name, mayErase);
+  for (const queueId of await findSenders(deps, name)) await calls.storeCopies(queueId, [name]);
+}
+
+async function requireErasableCopies(view: View, calls: CopyStreamCalls, name: string, mayErase: (name: string) => boolean): Promise<void> {
+  const [first] = streamsOf(view, name);
+  if (first === undefined) return;
+  const scopeId = first.segment?.topicId ?? first.streamId;
+  const { sources, letterStreams, finishedStreams } = await findCopyStreams(view, calls, scopeId, {
+    sources: deletedSourcesOf(view, first),
+  });
+  // A token for a source need not name the dead letters that its queues get by default.
+  const defaults = new Set(sources.filter((source) => mayErase(source)).map(defaultDeadLetters));
+  const names = [...letterStreams, ...finishedStreams].filter((each) => !streamsOf(view, each).some(isHiddenStream));
+  // The error has no name, because the token may not be allowed to see it.
+  if (names.some((each) => !mayErase(each) && !defaults.has(each))) {
+    const problem = `queues copy the records of ${name} to other streams, which would lose those copies too`;
+    const remedy = "use a token that may also delete the deadLetters and finishedJobs of its queues, and of the queues that read those";
+    throw new PicoError("permission_denied", `${problem}; ${remedy}`);
+  }
+  const protectedName = names.find((each) => isProtectedName(view, each));
+  if (protectedName !== undefined) throw protectedError(protectedName, `lose the copies of the records that are erased from ${name}`);
+}
+
+/** Returns the ids of the queues that may be appending dead letters or finished jobs to the stream or topic. */
+async function findSenders({ view, cluster }: PreparationDeps, name: string): Promise<Set<number>> {
+  const queueIds = new Set(streamsOf(view, name).flatMap(deadLetterSenders));
+  // The stream's options name neither a queue that has just created it, nor those that append finished jobs.
+  for (const [streamId, tail] of await cluster.requireTails(name)) {
+    const { records } = await cluster.readRange(streamId, Math.max(0, tail - LATEST_RECORDS), tail);
+    for (const queue of new Set(records.flatMap((record) => queueOf(record) ?? []))) {
+      const sender = view.streamByName(queueStreamName(queue));
+      if (sender !== null) queueIds.add(sender.streamId);
+    }
+  }
+  return queueIds;
+}
+
+function queueOf(record: StoredRecord): string | null {
+  return headerText(record, DEAD_LETTER_HEADERS.queue) ?? queueOfFinishedJob(record);
+}
