@@ -13,7 +13,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { withForks } from "../../../metadata/apply/erased-streams.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { CopyFacts } from "../../../metadata/commands/copied-sources.ts";
-import type { FurtherErasure } from "../../../metadata/commands/erasure-commands.ts";
+import { ALL_OFFSETS, type FurtherErasure } from "../../../metadata/commands/erasure-commands.ts";
 import { isProtected } from "../../../metadata/commands/stream-options.ts";
 import { isHiddenStream } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -24,7 +24,7 @@ import { copiedSourcesOf, firstEndsOf, requestedTargetsOf, tagsOf } from "../def
 import { keptStreamName } from "../definitions/kept-stream-names.ts";
 import { CopyCount, type CopyKind } from "./copy-count.ts";
 import { type CopyStreamCalls, type CopyStreams, findCopyStreams, laterTagsOf } from "./copy-streams.ts";
-import { countOutputsOfDeletedQueues, hasDeletedQueue } from "./deleted-queues.ts";
+import { countOutputsOfDeletedQueues, deletedQueueIdsOf } from "./deleted-queues.ts";
 import type { ErasureReach } from "./erased-copies.ts";
 import type { QueueRemains, RemainsProgress } from "./queue-remains.ts";
 
@@ -138,7 +138,8 @@ export class RemainsPlan {
       this.#ofQueues.reduce((total, remains) => total + Number(countOf(remains)), 0);
     const { view } = this.deps;
     const { sources } = this.streams;
-    const ofDeleted = sources.some((name) => hasDeletedQueue(view, name)) ? [{ scopeId: this.reach.scopeId, dropsDeleted: true }] : [];
+    const dropped = sources.flatMap((name) => deletedQueueIdsOf(view, name)).map((streamId) => ({ streamId, endOffset: ALL_OFFSETS }));
+    const ofDeleted = dropped.length === 0 ? [] : [{ scopeId: this.reach.scopeId, dropped, dropsDeleted: true }];
     return {
       further: [
         ...ofDeleted,

@@ -119,8 +119,8 @@ export class ErasedJobRemoval {
     if (owned.includes(source) || !supports(this.deps.metadata.view, "furtherErasures")) return;
     const letters = (await this.calls.letterStreams(queueId, []))?.result ?? [];
     const finished = (await this.calls.finishedStreams(queueId, []))?.result ?? [];
-    const staying = [...letters, ...finished].filter((name) => !owned.includes(name));
-    await noteDeletedQueue(this.deps, source, staying);
+    const copyStreams = [...letters, ...finished].filter((name) => !owned.includes(name));
+    await noteDeletedQueue(this.deps, { queueId, source, copyStreams });
   }
 
   async #planRound(scopeId: number, erasure: Erasure, removal: Removal): Promise<void> {

@@ -305,7 +305,7 @@ describe("the dead letters of an erased key", () => {
     await postDead(sibling);
     await erase(erased);
     expect(bodiesOf(await sibling.dead())).toEqual(["other"]);
-    expect((await node.core.erasures.status("/erased")).unreached).toContainEqual(expect.stringContaining("its queues (1)"));
+    expect((await node.core.erasures.status("/erased")).reached).toEqual(["1 dead letter"]);
   });
 
   test("are cancelled in a dead-letter queue", async () => {

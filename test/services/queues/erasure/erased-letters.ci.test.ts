@@ -4,6 +4,7 @@ import { PicoError } from "../../../../src/lib/errors.ts";
 import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import * as historyBreaks from "../../../../src/services/coordination/history-break.ts";
 import { ObjectSearch } from "../../../../src/services/erasure/object-search.ts";
+import { Queues } from "../../../../src/services/queues/service/queues.ts";
 import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -137,6 +138,8 @@ describe("an erasure of a stream of dead letters", () => {
       using _lost = loseResponsesOf("/jobs/dead");
       await queue.rejectAll();
       await queue.dead();
+      // The batch begins between the request's wait for letters and its read of the tail.
+      using _prepared = spyOn(Queues.prototype, "prepareErasure").mockResolvedValue();
       await startErasure(lettersOf(queue));
       await followErasure(lettersOf(queue), ({ stage, note }) => stage === "records" && note.includes("dead letters cannot be appended"));
     }

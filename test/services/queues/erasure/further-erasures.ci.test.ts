@@ -32,6 +32,11 @@ function statusOf({ cluster, node, source }: JobRequests) {
   return cluster.during(node.core.erasures.status(source));
 }
 
+/** Leaves out the places that every erasure names. */
+async function unreachedOf(queue: JobRequests): Promise<string[]> {
+  return (await statusOf(queue)).unreached.filter((place) => !/backups|bucket|Postgres/.test(place));
+}
+
 async function expectBytesGone(queue: JobRequests): Promise<void> {
   const { cluster, node } = queue;
   for (let round = 0; round < 60 && (await statusOf(queue)).milestone !== "gone"; round++) await cluster.clock.advance(5000);
@@ -73,10 +78,8 @@ describe("an erasure of a source", () => {
 
     expect(await wordsIn(queue, "/jobs/dead")).toEqual(["other"]);
     expect(await wordsIn(queue, "/finished")).toEqual(["other", "other"]);
-    expect(await statusOf(queue)).toMatchObject({
-      reached: ["3 dead letters", "1 finished job", "4 records in streams of finished jobs"],
-      unreached: [expect.stringContaining("backups")],
-    });
+    expect((await statusOf(queue)).reached).toEqual(["3 dead letters", "1 finished job", "4 records in streams of finished jobs"]);
+    expect(await unreachedOf(queue)).toEqual([]);
     expect(await queue.describe()).toMatchObject({ ...NO_JOBS, dead: 1 });
     await expectBytesGone(queue);
     expect(await holdersOf(cluster, queue.node.core, OTHER.body)).not.toEqual([]);
@@ -90,7 +93,7 @@ describe("an erasure of a source", () => {
     await postDead(queue, ERASED);
     await postDead(unrelated, UNRELATED);
     await queue.node.fork("/fork", "/jobs", 1);
-    const ofFork = await createSibling(queue, "fork", shared);
+    const ofFork = await createSibling(queue, "fork", { ...shared, source: "/fork" });
     const [own] = await postDead(ofFork, { ...ERASED, body: "other" });
     await ofFork.call("POST", `/messages/${own}/rerun`, {});
     {
@@ -140,8 +143,8 @@ describe("an erasure of a source", () => {
     await postDead(queue, ERASED);
     await postDead(unrelated, UNRELATED);
     await postDead(second);
-    await second.node.trim("/second", 2);
     await cluster.clock.advance(1000);
+    await second.node.trim("/second", 2);
     await erase(queue);
     expect(bodiesOf(await second.dead())).toEqual(["unrelated"]);
     expect(await wordsIn(second, "/finished")).toEqual(["unrelated"]);
@@ -186,7 +189,7 @@ describe("an erasure of a source", () => {
       [family.children, "results in parents"],
     ]) {
       await erase(queue);
-      expect((await statusOf(queue)).unreached).toEqual([expect.stringContaining(place), expect.stringContaining("backups")]);
+      expect(await unreachedOf(queue)).toEqual([expect.stringContaining(place)]);
     }
   });
 
@@ -207,7 +210,7 @@ describe("an erasure of a source", () => {
     await erase(queue);
     expect(bodiesOf(await second.dead())).toEqual(isShared ? ["secret", "unrelated"] : []);
     expect(await wordsIn(queue, "/second/dead")).toEqual(isShared ? ["secret", "unrelated"] : []);
-    expect((await statusOf(queue)).unreached.some((place) => place.startsWith("2 items"))).toBe(isShared);
+    expect(await unreachedOf(queue)).toEqual(isShared ? [expect.stringMatching(/^2 items/)] : []);
   });
 });
 
