@@ -54,6 +54,12 @@ export class DeadLetterStreamOptions {
     else this.setInBackground();
   }
 
+  /** Call it before an erasure of the stream of dead letters, which finds the queue by the option `deadLettersOf`. */
+  async ensureForErasure(): Promise<void> {
+    const stream = this.#streamWithoutSenderOption();
+    if (stream !== null) await this.#setSenderOption(stream);
+  }
+
   /**
    * Returns the stream of dead letters if it should have the option `deadLettersOf` and lacks it. It should while it holds dead letters or
    * redriven jobs of this queue, and while dead letters are on their way to it, because an erasure of the stream must wait for those.

@@ -69,6 +69,7 @@ export async function storeCopies({ context, deadLetters, finished }: RemainsFea
   if (name !== settings.deadLetters && name !== settings.finishedJobs) return null;
   // A dead job ends only once it has its letter.
   if ((await deadLetters.appender.flush()) > 0) throw stillOnTheirWay("dead letters", deadLetters.appender.failure);
+  await deadLetters.streamOptions.ensureForErasure();
   if (name === settings.finishedJobs && !(await finished.appender.flush()))
     throw stillOnTheirWay("finished jobs", finished.appender.failure);
   return null;
