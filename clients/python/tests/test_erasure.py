@@ -39,10 +39,12 @@ class Script:
     def __init__(self, replies):
         self.replies = list(replies)
         self.methods = []
+        self.paths = []
         self.keys = []
 
     def respond(self, handler):
         self.methods.append(handler.command)
+        self.paths.append(handler.path)
         if handler.command == "POST":
             body = json.loads(handler.rfile.read(int(handler.headers["content-length"])))
             self.keys += [base64.b64decode(key) for key in body["keys_b64"]]
@@ -134,6 +136,20 @@ def test_a_start_is_repeated_if_it_has_had_no_effect_but_not_if_its_response_was
 def test_the_wait_outlasts_the_retries_of_the_client(scripted):
     _, stream = scripted(STARTED, CUT, STOPPING, CUT, GONE, retry_for=0)
     assert stream.erase("c2").milestone == "gone"
+
+
+def test_it_follows_its_own_request_whatever_id_the_server_shows_meanwhile(scripted):
+    own = {"requestId": 3, "reached": ["2 dead letters"]}
+    script, stream = scripted({**STARTED, **own}, {**GONE, **own, "id": 41, "recordCount": 4})
+    status = stream.erase("c2")
+    assert (status.id, status.request_id, status.record_count, status.reached) == (40, 3, 4, ("2 dead letters",))
+    assert script.paths == ["/_sys/erase/signups", "/_sys/erase/signups?request=3"]
+
+
+def test_a_request_whose_counts_the_server_has_forgotten_keeps_those_that_were_last_seen(scripted):
+    _, stream = scripted({**UNREADABLE, "requestId": 3}, {**GONE, "requestId": 3, "keyCount": 0, "recordCount": 0})
+    status = stream.erase("c2")
+    assert (status.milestone, status.record_count) == ("gone", 3)
 
 
 def test_a_later_erasure_shows_that_ours_is_gone(scripted):

@@ -24,13 +24,13 @@ import { changeTableExport, tableExportOf } from "./table-scope.ts";
 /** These limits are part of the command version. The first two are for the requests whose keys are still stored. */
 export const UNFINISHED_REQUESTS_MAX = 2000;
 export const UNFINISHED_KEYS_MAX = 100_000;
-/** At a minute each, this still lets an erasure start every second. */
-const EARLIER_ERASURES_MAX = 64;
+/** At up to two minutes each, this still lets an erasure start every second. */
+const EARLIER_ERASURES_MAX = 128;
 
 /** Returns the `requestId`. If too many wait, the rejection `erasing` has the `erasureId` that the status shows. */
 export function applyRequestErasure(context: ApplyContext, command: CommandOf<"request_erasure">): Outcome {
   const { state, atMs } = context;
-  const { scopeId, keyCount, target: keys, queueIds } = command;
+  const { scopeId, keyCount, target: keys, holderIds } = command;
   const refusal = refuseErasure(state, scopeId);
   if (refusal !== null) return refusal;
   const scope: ErasureScope = tableExportOf(state, scopeId) ?? {};
@@ -38,7 +38,7 @@ export function applyRequestErasure(context: ApplyContext, command: CommandOf<"r
   const unfinished = list.filter(({ leader, target }) => leader === null && target !== null);
   const keysInAll = unfinished.reduce((sum, request) => sum + request.keyCount, keyCount);
   if (unfinished.length >= UNFINISHED_REQUESTS_MAX || keysInAll > UNFINISHED_KEYS_MAX) return rejected("erasing", { erasureId: shownId });
-  const target = { ...KEYS_ONLY, keys, requestedAtMs: atMs, queueIds };
+  const target = { ...KEYS_ONLY, keys, requestedAtMs: atMs, holderIds };
   addRequests(context, scopeId, [{ leader: null, isUnreadable: false, keyCount, target }]);
   if (!isBeingErased(scope)) applyStartWaitingErasures(context, { type: "start_waiting_erasures", scopeId });
   return done({ requestId: lastRequestId + 1 });

@@ -8,9 +8,18 @@ import type { Outcome } from "../commands/command.ts";
 import { ALL_OFFSETS, type FurtherErasure } from "../commands/erasure-commands.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isHiddenStream } from "../state/entries.ts";
-import { type Following, hasRecordsElsewhere, isBeingErased, type Leader, unfinishedRequestsOf } from "../state/erasure.ts";
+import {
+  type Following,
+  hasRecordsElsewhere,
+  isBeingErased,
+  isScopeFailing,
+  type Leader,
+  preventsDelete,
+  unfinishedRequestsOf,
+} from "../state/erasure.ts";
 import { KEYS_ONLY } from "../state/erasure-requests.ts";
 import { followingOf } from "../state/request-progress.ts";
+import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
 import { refuseErasure, renewGenerations } from "./erased-streams.ts";
@@ -50,6 +59,18 @@ export function applyFollowErasure(context: ApplyContext, command: CommandOf<"fo
   }
   changeFollowing(state, leader, (following) => ({ ...following, copies }));
   return done();
+}
+
+/** Like `preventsDelete`, but a user's request also refuses a delete until its further requests are done, unless one is failing. */
+export function refusesDelete(view: View, scopeId: number): boolean {
+  const scope = tableExportOf(view, scopeId);
+  if (scope === null || isScopeFailing(scope)) return false;
+  if (preventsDelete(scope)) return true;
+  const furtherScopeIds = new Set(scope.erasureRequests?.followings.flatMap(({ scopeIds }) => scopeIds));
+  const unfinished = [...furtherScopeIds]
+    .flatMap((id) => tableExportOf(view, id) ?? [])
+    .filter((further) => unfinishedRequestsOf(further).some(({ leader }) => leader?.scopeId === scopeId));
+  return unfinished.length > 0 && !unfinished.some(isScopeFailing);
 }
 
 /** Gives up the erasures of a scope that is about to be deleted. Its forks outlive it, and may have lost records already. */

@@ -16,13 +16,12 @@ import { changeRetention, withRetention } from "../commands/retention.ts";
 import { isCompacted, isProtected, withOptions } from "../commands/stream-options.ts";
 import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
-import { preventsDelete } from "../state/erasure.ts";
 import { firstNeededOffset, NO_PROGRESS, newFileExport } from "../state/file-export.ts";
 import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topic-entries.ts";
 import type { View } from "../state/view.ts";
 import { isSegment } from "../tables/topic-table.ts";
 import type { ApplyContext } from "./context.ts";
-import { abandonErasures } from "./further-erasures.ts";
+import { abandonErasures, refusesDelete } from "./further-erasures.ts";
 import { dropStream, releaseTopic } from "./removal.ts";
 import { areFreeIds, isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 import { splitTableExport } from "./table-scope.ts";
@@ -106,7 +105,7 @@ export function applyMarkTopic(context: ApplyContext, command: CommandOf<"mark_t
     return done();
   }
   if (isProtected(topic.settings)) return rejected("protected");
-  if (preventsDelete(topic)) return rejected("erasing");
+  if (refusesDelete(state, topic.topicId)) return rejected("erasing");
   abandonErasures(context, topic.topicId);
   state.putTopic({ ...(state.topics.byId(topic.topicId) ?? topic), status: "deleting" });
   return done();

@@ -13,7 +13,7 @@ export interface ErasedTarget extends ErasureTarget, Omit<RequestTarget, "keys">
 
 type TargetFinder = (key: Uint8Array) => readonly ErasedTarget[];
 
-export const KEYS_ONLY = { queueIds: [], copiesOf: null, ranges: [], dropped: [], dropsDeleted: false } as const;
+export const KEYS_ONLY = { holderIds: [], copiesOf: null, ranges: [], dropped: [], dropsDeleted: false } as const;
 const NO_TARGETS: readonly ErasedTarget[] = [];
 
 /** Callers ask for each record, and a finder for many keys takes long to build. So all of these last as long as what they are made of. */

@@ -66,8 +66,10 @@ export class PayloadStage {
   /** No ticket of a deleted stream is valid any more. */
   #deletedScopeIdsOf(targets: readonly ErasedTarget[]): number[] {
     const { view } = this.deps.metadata;
-    const streamIds = new Set(targets.flatMap(({ dropped }) => dropped.map(({ streamId }) => streamId)));
-    return [...streamIds].filter((streamId) => view.payloadScope(streamId) !== null && !scopeExists(view, streamId));
+    const scopeIds = targets.some(({ dropsDeleted }) => dropsDeleted)
+      ? Array.from(view.payloadScopes(), ({ scopeId }) => scopeId)
+      : targets.flatMap(({ dropped }) => dropped.map(({ streamId }) => streamId));
+    return [...new Set(scopeIds)].filter((scopeId) => view.payloadScope(scopeId) !== null && !scopeExists(view, scopeId));
   }
 
   /**

@@ -2,12 +2,11 @@
 import { unavailable } from "../../lib/errors.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { CopyFacts } from "../../metadata/commands/copied-sources.ts";
-import { ALL_OFFSETS, type FurtherErasure } from "../../metadata/commands/erasure-commands.ts";
-import { liveEntry } from "../../metadata/live-entry.ts";
+import type { FurtherErasure } from "../../metadata/commands/erasure-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { runningTargetsOf } from "../../metadata/state/erasure-requests.ts";
 import { followingOf } from "../../metadata/state/request-progress.ts";
-import type { View } from "../../metadata/state/view.ts";
+import { furtherForDeleted } from "./deleted-streams.ts";
 import { FINISHED, type Progress, type RunningErasure, stageNameOf } from "./stage.ts";
 
 /** Counts ranges and ends, each of which takes at most 30 bytes. So a command stays below the log's limit of 1 MiB. */
@@ -35,7 +34,7 @@ export async function followErasure({ metadata, eraseRemains }: FurtherDeps, run
   const remains = await eraseRemains(scopeId);
   if (remains === null) return { kind: "waiting", note: "finding what its queues have made of the records" };
 
-  const ofDeleted = ofDeletedQueues(metadata.view, scopeId, new Set(targets.flatMap(({ queueIds }) => queueIds)));
+  const ofDeleted = furtherForDeleted(metadata.view, scopeId, targets);
   const commands = inCommands([...remains.further, ...ofDeleted].flatMap(inParts));
   for (const further of commands) {
     const copies = further === commands.at(-1) ? remains.copies : null;
@@ -43,13 +42,6 @@ export async function followErasure({ metadata, eraseRemains }: FurtherDeps, run
     if (!outcome.applied) throw unavailable(`the copies that its queues have made cannot be erased now (${outcome.code})`);
   }
   return FINISHED;
-}
-
-/** A queue that has been deleted since the request cannot be asked, and its delete has left its records in the store. */
-function ofDeletedQueues(view: View, scopeId: number, queueIds: ReadonlySet<number>): FurtherErasure[] {
-  const deletedIds = [...queueIds].filter((queueId) => liveEntry(view, queueId) === null);
-  const dropped = deletedIds.map((streamId) => ({ streamId, endOffset: ALL_OFFSETS }));
-  return dropped.length === 0 ? [] : [{ scopeId, dropped, dropsDeleted: true }];
 }
 
 /** Splits long lists, so that each part fits into a command. */

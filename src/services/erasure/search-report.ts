@@ -30,10 +30,10 @@ export class SearchReport implements SearchListener {
     return this.#unstoredIds.size > 0;
   }
 
-  /** The stage `payloads` sweeps the periods that have closed by then in any case. */
+  /** The stage `payloads` sweeps the closed periods in any case. The last one is noted too, because another node may think it open. */
   async beforeRewrite({ payloadPeriods }: Findings): Promise<void> {
     const firstOpen = firstOpenPeriod(this.metadata.databaseNowMs());
-    const open = [...payloadPeriods].filter(([, period]) => period >= firstOpen);
+    const open = [...payloadPeriods].filter(([, period]) => period >= firstOpen - 1);
     await this.#storeFindings(open.map(([requestId, payloadPeriod]) => ({ requestId, recordCount: 0, payloadPeriod })));
   }
 

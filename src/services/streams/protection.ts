@@ -7,10 +7,10 @@
  */
 
 import { PicoError } from "../../lib/errors.ts";
+import { refusesDelete } from "../../metadata/apply/further-erasures.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import { changeRetention, type RetentionChange, withRetention } from "../../metadata/commands/retention.ts";
 import { isCompacted, isProtected, type OptionsChange, retentionInForce, withOptions } from "../../metadata/commands/stream-options.ts";
-import { preventsDelete } from "../../metadata/state/erasure.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { optionOf, RETENTION_SETTINGS } from "../../wire/stream-settings.ts";
 
@@ -50,7 +50,8 @@ export function protectedError(name: string, refused: string): PicoError {
 
 /** For a request that deletes other things first, and must not stop half-way. */
 export function checkNoErasure(view: View, name: string): void {
-  if (preventsDelete(view.topics.byName(name) ?? view.streamByName(name) ?? {})) throw erasingError(name);
+  const scopeId = view.topics.byName(name)?.topicId ?? view.streamByName(name)?.streamId;
+  if (scopeId !== undefined && refusesDelete(view, scopeId)) throw erasingError(name);
 }
 
 export function erasingError(name: string): PicoError {

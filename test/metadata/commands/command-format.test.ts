@@ -312,7 +312,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "advance_erasure", scopeId: 7, erasureId: 9, stage: "records", searchedBelowIndex: 128, recordCount: 3 }, "ea070901800103"],
   [{ type: "lower_erasure_ends", scopeId: 7, erasureId: 9, stage: "payloads", ends: [{ streamId: 7, endOffset: 5 }] }, "eb070904010705"],
   [
-    { type: "request_erasure", scopeId: 7, keyCount: 1, target: { salt: "s", digests: ["d"], ends: [] }, queueIds: [8] },
+    { type: "request_erasure", scopeId: 7, keyCount: 1, target: { salt: "s", digests: ["d"], ends: [] }, holderIds: [8] },
     "ec0701" + "017301016400" + "0108",
   ],
   [{ type: "start_waiting_erasures", scopeId: 7 }, "ed07"],

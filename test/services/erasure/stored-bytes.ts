@@ -22,9 +22,9 @@ export function erase(node, name, ...keys) {
   );
 }
 
-export function statusOf(node, name) {
+export function statusOf(node, name, requestId?: number) {
   const { view } = node.metadata;
-  return node.erasures.statusInView(view.topics.byName(name)?.topicId ?? view.streamByName(name).streamId);
+  return node.erasures.statusInView(view.topics.byName(name)?.topicId ?? view.streamByName(name).streamId, requestId);
 }
 
 export function erasureOf(node, name) {
@@ -32,7 +32,12 @@ export function erasureOf(node, name) {
 }
 
 export function reach(group, node, name, milestone) {
-  return group.until(`${name} is ${milestone}`, () => [milestone, "gone"].includes(statusOf(node, name)?.milestone), LIMIT_MS);
+  return reachWith(group, node, name, {}, milestone);
+}
+
+/** Follows one request. */
+export function reachWith(group, node, name, { requestId }, milestone) {
+  return group.until(`${name} is ${milestone}`, () => [milestone, "gone"].includes(statusOf(node, name, requestId)?.milestone), LIMIT_MS);
 }
 
 /** Returns the keys of the objects that have the text, also in a compressed block. */

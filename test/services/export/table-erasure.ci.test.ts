@@ -1,5 +1,7 @@
 /** That the stage `table` of an erasure ends only once the rows are gone, and that it does end, whatever else happens to the table. */
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { formatOrigins, sourceTagOf } from "../../../src/domain/copy-origins.ts";
+import { ORIGINS_HEADER } from "../../../src/domain/origins-header.ts";
 import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { FLOOR_VERSION } from "../../../src/metadata/commands/floor.ts";
@@ -8,6 +10,8 @@ import { type TableChange, writeNextVersion } from "../../../src/services/export
 import { dataFileKey } from "../../../src/services/export/iceberg/table-paths.ts";
 import { advanceUntil, settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
+import { statusOf } from "../erasure/stored-bytes.ts";
+import { create, entryOf } from "../ownership/node-group.ts";
 import { ERASED, type ErasureTestStage, findBytes, recordOf, startErasureStage } from "./erasure-stage.ts";
 
 setDefaultTimeout(120_000);
@@ -339,3 +343,43 @@ test("a merge after the erasure has its mark, and is committed", async () => {
   expect((await stage.files(SEQ)).map((offsets) => offsets.sort())).toEqual([[1n, 2n]]);
   expect(stage.store.count(new RegExp(`merged${erasureMark(stage.erasure())}-`))).toBe(2);
 });
+
+test("requests that overlap each remove only their own rows, and all end", async () => {
+  using stage = await startWithRows();
+  await stage.addFile(recordOf("eve", 2), recordOf("joe", 3));
+  await stage.startErasure("eve");
+  await stage.startErasure();
+  await stage.appendRecords("/s", [recordOf("joe", 4)]);
+  await stage.startErasure("joe");
+  await stage.appendRecords("/s", [recordOf("joe", 5)]);
+  await stage.flush();
+  await untilGone(stage, "/s");
+  expect([await findBytes(stage.store), await stage.column(SEQ)]).toEqual([[], [1n, 5n]]);
+});
+
+test("a further erasure removes only the rows that are copies of the erased records", async () => {
+  using stage = await startErasureStage();
+  const tag = sourceTagOf("/source");
+  const copyOf = (offset: number, n: number) => {
+    const value = Buffer.from(formatOrigins({ headers: [], body: null }, { tag, segmentId: 0, offset, timestampMs: 1 }));
+    return { ...recordOf("eve", n), headers: [{ name: ORIGINS_HEADER, value }] };
+  };
+  await stage.addFile(copyOf(0, 0), copyOf(1, 1), recordOf("eve", 2));
+  await create(stage.core, "/source", ["x"]);
+  const { streamId } = entryOf(stage.core, "/s");
+  const copiesOf = {
+    requestedAtMs: 1,
+    sources: [{ tags: [tag], ends: [{ segmentId: 0, endOffset: 1, coveredBeforeMs: 0 }] }],
+    laterTags: [],
+  };
+  const further = [{ scopeId: streamId, copies: { requestId: 1, ends: [{ streamId, segmentId: 0, endOffset: 3 }], copiesOf } }];
+  const { eraseRemains } = stage.core.eraser.deps;
+  stage.core.eraser.deps.eraseRemains = async (scopeId) => ({ ...(await eraseRemains(scopeId)), further });
+  await stage.wait(stage.core.erasures.start("/source", [Buffer.from("eve")]));
+  await untilGone(stage, "/source");
+  expect(await stage.column(SEQ)).toEqual([1n, 2n]);
+});
+
+function untilGone({ clock, core }: ErasureTestStage, name: string): Promise<void> {
+  return advanceUntil(clock, () => statusOf(core, name).milestone === "gone", { stepMs: 250, limitMs: 300_000 });
+}

@@ -65,7 +65,9 @@ class ErasureStatus:
     request_id: int | None = None
 
 
-def read_latest_erasure(transport: Transport, name: str, rule: RetryRule | None = None, request_id: int | None = None) -> ErasureStatus | None:
+def read_latest_erasure(
+    transport: Transport, name: str, rule: RetryRule | None = None, request_id: int | None = None
+) -> ErasureStatus | None:
     query = "" if request_id is None else f"?request={request_id}"
     try:
         return transport.call(Request("GET", _erase_path(name) + query), _read_status, rule)
