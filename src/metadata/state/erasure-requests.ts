@@ -18,8 +18,8 @@ const NO_TARGETS: readonly ErasedTarget[] = [];
 
 /** Callers ask for each record, and a finder for many keys takes long to build. So all of these last as long as what they are made of. */
 const TARGETS = new WeakMap<RequestTarget | ErasureTarget, ErasedTarget>();
-const RUNNING = new WeakMap<ErasureScope, readonly ErasedTarget[]>();
-const UNFINISHED = new WeakMap<ErasureScope, readonly ErasedTarget[]>();
+const RUNNING = new WeakMap<object, readonly ErasedTarget[]>();
+const UNFINISHED = new WeakMap<object, readonly ErasedTarget[]>();
 const FINDERS = new WeakMap<readonly ErasedTarget[], TargetFinder>();
 
 /** Returns the targets of the latest erasure, until it reaches the stage `store`. */
@@ -27,13 +27,13 @@ export function runningTargetsOf(scope: ErasureScope | null): readonly ErasedTar
   if (scope?.erasure === undefined) return NO_TARGETS;
   const { erasure } = scope;
   if (erasure.stage === "store" || erasure.stage === "done") return NO_TARGETS;
-  return RUNNING.getOrInsertComputed(scope, () => targetsOf(scope, ({ erasureId }) => erasureId === erasure.id));
+  return RUNNING.getOrInsertComputed(cacheKeyOf(scope), () => targetsOf(scope, ({ erasureId }) => erasureId === erasure.id));
 }
 
 /** Also returns those of the requests that wait, for an erasure or for their payloads. */
 export function unfinishedTargetsOf(scope: ErasureScope | null): readonly ErasedTarget[] {
   if (scope === null || (scope.erasure ?? scope.erasureRequests) === undefined) return NO_TARGETS;
-  return UNFINISHED.getOrInsertComputed(scope, () => targetsOf(scope, () => true));
+  return UNFINISHED.getOrInsertComputed(cacheKeyOf(scope), () => targetsOf(scope, () => true));
 }
 
 /** Returns those of the targets that have the key, in their order. It is fast if it gets the same array each time. */
@@ -64,6 +64,11 @@ function finderForSalt(salt: string, targets: readonly ErasedTarget[]): TargetFi
     if (!hasKey(key)) return NO_TARGETS;
     return targetsByKey.getOrInsertComputed(key.toBase64(), () => targetsByDigest.get(digestOf(salt, key)) ?? NO_TARGETS);
   };
+}
+
+/** The entry changes far more often than its list of requests, which is replaced whenever an erasure starts. */
+function cacheKeyOf(scope: ErasureScope): object {
+  return scope.erasure?.target ? scope : (scope.erasureRequests?.list ?? scope);
 }
 
 function targetsOf({ erasure, erasureRequests }: ErasureScope, isWanted: (request: ErasureRequest) => boolean): ErasedTarget[] {

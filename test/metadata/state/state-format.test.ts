@@ -162,7 +162,7 @@ for (const [key, row, bytes] of golden) {
 
   test(`a ${row.kind} row of a newer version is incompatible`, () => {
     const value = encodeRowValue(row);
-    value[0] = row.kind === "stream" ? 8 : row.kind === "counters" ? 5 : 2;
+    value[0] = row.kind === "stream" ? 9 : row.kind === "counters" ? 5 : 2;
     expect(codeOf(() => decodeRow(key, value))).toBe("incompatible");
   });
 }

@@ -47,6 +47,15 @@ test("a running erasure spares the new records at lost offsets", async () => {
   expect(await contents(node, "/s")).toBe("1:bob=b 2:ann=new");
 });
 
+test("a request that was waiting spares them too", async () => {
+  await using world = await World.create();
+  const node = await loseWalDuringErasure(world, (first) => erase(first, "/s", "bob"));
+  await put(node, "bob=new", "/s");
+  node.eraser.loop.start();
+  await advanceUntil(world.clock, () => statusOf(node, "/s").milestone === "unreadable");
+  expect(await contents(node, "/s")).toBe("2:bob=new");
+});
+
 test("new records below a stream's mark are readable before they are uploaded", async () => {
   await using world = await World.create();
   const node = await loseWalDuringErasure(world, (first) => {
