@@ -252,18 +252,19 @@ class SearchStep {
    * whose messages must stay, or null if it must be repeated.
    */
   async #remove({ erased, takers, hasRunning }: Findings, pack?: StoredPack): Promise<number | null> {
-    const { jobStreams, state, nowMs } = this.queue.context;
+    const { jobStreams, outputLocks, state, nowMs } = this.queue.context;
     const { progress } = this;
     if (hasRunning) return null;
     const isStored = ({ name }: StoredCopy): boolean => jobStreams.exists(name);
     const { output: outputs = [], steps = [] } = Object.groupBy(erased.filter(isStored), ({ kind }) => kind);
-    await mapConcurrently(outputs, COMMANDS_PER_BATCH_MAX, ({ name }) => jobStreams.eraser.removeOutput(name));
+    // A report that was accepted before its job ended may still hold the lock.
+    await mapConcurrently(outputs, COMMANDS_PER_BATCH_MAX, ({ name }) => outputLocks.run(name, () => jobStreams.eraser.removeOutput(name)));
     // The cleaner first cancels the children that the steps name. Otherwise it might wait for a sweep, and that for the whole backlog.
     for (const { origin } of steps) state.stepCleanups.add(origin, nowMs());
     if (steps.length > 0) await this.queue.workflows.stepCleaner.keepUp();
     const stepsLeft = steps.filter(isStored);
     const isPacked = (pack?.block ?? null) !== null;
-    progress.removedCounts.output += isPacked ? erased.length : outputs.length;
+    progress.removedCounts.output += isPacked ? erased.length : outputs.filter((output) => !isStored(output)).length;
     progress.removedCounts.steps += steps.length - stepsLeft.length;
 
     let unreachedCount = 0;

@@ -109,7 +109,7 @@ describe("the jobs of an erased key", () => {
     expect(await queue.fates(ref)).toEqual(["cancelled"]);
   });
 
-  test("end the outputs that clients follow, and keep a result that is stored", async () => {
+  test("end the outputs that clients follow, and count as succeeded if their result is stored", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { leaseMs: HOUR_MS });
     const finished = await queue.post({ ...ERASED, output: true });

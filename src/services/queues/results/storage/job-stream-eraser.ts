@@ -8,7 +8,7 @@
 
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
 import { isJobOutput } from "../../../../metadata/state/job-outputs.ts";
-import { outputPrefix } from "../../definitions/output-streams.ts";
+import { isRemovedEvent, outputPrefix } from "../../definitions/output-streams.ts";
 import { stepStreamPrefix } from "../../definitions/step-stream-names.ts";
 import type { JobKey } from "../../state/format/job-key.ts";
 import type { PackBlock } from "../../state/format/record.ts";
@@ -124,8 +124,22 @@ export class JobStreamEraser {
     const inline = state.inlineStreams.find(name);
     if (inline !== undefined && !isMarker(inline)) state.inlineStreams.change({ kind: "dropped", name });
     if (!own.exists(name)) return;
+    // Such a stream has nothing of its job, and tells a page that polls it how the job has ended.
+    if (await this.#hasNoContent(name)) {
+      state.ownStreamKeys.set(name, null);
+      return;
+    }
     await Promise.all([spiller.noteOwnStream(), store()]);
     await own.delete(name);
+  }
+
+  /** Whether the real stream is empty, or has only the event `removed`. */
+  async #hasNoContent(name: string): Promise<boolean> {
+    const { own } = this.places;
+    const isTrimmed = (this.context.metadata.view.streamByName(name)?.startOffset ?? 0) > 0;
+    const stream = isTrimmed ? null : await own.open(name);
+    if (stream === null || stream.tail > 1) return false;
+    return stream.tail === 0 || isRemovedEvent((await stream.read(0, 1)).records[0]?.text ?? "");
   }
 
   /**
