@@ -24,6 +24,7 @@ export class JobErasureScenario {
   readonly #shared: JobErasureStage;
   readonly #builder: QueueBuilder;
   readonly #viewer: JobViewer;
+  readonly #operator: MarkedOperator;
   readonly #auditor: JobAuditor;
   readonly #erasers: readonly SourceEraser[];
   readonly #undoPatches: readonly (() => void)[];
@@ -45,12 +46,13 @@ export class JobErasureScenario {
     };
     this.#builder = new QueueBuilder(this.#shared);
     this.#viewer = new JobViewer(this.#shared, "viewer of marked jobs");
+    this.#operator = new MarkedOperator(this.#shared, "operator of marked jobs");
     this.#auditor = new JobAuditor(this.#shared, "auditor of spared jobs");
     const sources = [ORDERS, ORDERS_FORK, RETURNS, CHILDREN].filter((name) =>
       options.queues.some(({ settings }) => settings.source === name),
     );
     if (options.erasesLetters) sources.push(SHARED_LETTERS);
-    this.#erasers = sources.map((source) => new SourceEraser(this.#shared, source, this.#viewer));
+    this.#erasers = sources.map((source) => new SourceEraser(this.#shared, source, this.#viewer, this.#operator));
     this.#undoPatches = watchJobStreams(world);
   }
 
@@ -68,8 +70,7 @@ export class JobErasureScenario {
     const { queues, backupEveryMs, refusalEveryMs } = shared.options;
     const senders = [0, 1].map((at) => new MarkedSender(shared, `marked sender ${at}`));
     const workers = queues.map((plan) => new MarkedWorker(shared, plan));
-    const operator = new MarkedOperator(shared, "operator of marked jobs");
-    const actors: Actor[] = [this.#builder, ...senders, ...workers, operator, this.#viewer, ...this.#erasers];
+    const actors: Actor[] = [this.#builder, ...senders, ...workers, this.#operator, this.#viewer, ...this.#erasers];
     if (backupEveryMs !== null) actors.push(new BackupTaker(shared, backupEveryMs));
     if (refusalEveryMs !== null) actors.push(new DeleteRefuser(shared, refusalEveryMs));
     return actors;

@@ -315,6 +315,7 @@ export const JOB_ERASURE_KINDS: readonly string[] = [
   "erasure gone under faults",
   "erasure requested during another",
   "marked job redriven",
+  "marked job rerun",
   ...["ready", "delayed", "dead"].map((state) => `spared job is ${state}`),
   ...["succeeded", "cancelled", "taken"].map((outcome) => `spared job is kept, ${outcome}`),
   "spared job has its letter",

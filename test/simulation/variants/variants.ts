@@ -13,6 +13,7 @@ import { withCompaction } from "../scenario/compaction-options.ts";
 import { ERASED_SOURCE, ERASED_STREAM, ERASED_TOPIC, type ErasureOptions, withErasures } from "../scenario/erasure-options.ts";
 import { type FileOptions, withFiles } from "../scenario/file-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
+import { type JobErasureOptions, type QueueLayout, withJobErasures } from "../scenario/job-erasure-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
 import { type OutputOptions, withOutputs } from "../scenario/output-options.ts";
 import { withPayloads } from "../scenario/payload-options.ts";
@@ -28,7 +29,7 @@ import { commitAnywhere } from "./commit-anywhere.ts";
 import { keepOldValues } from "./compaction-faults.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
-import { keepReadAhead, keepRecycledWalFiles, keepStrayTableFiles, keepTemporaryFiles } from "./erasure-faults.ts";
+import { eraseCopiesByKey, keepCopies, keepReadAhead, keepRecycledWalFiles, keepStrayTableFiles, keepTemporaryFiles } from "./erasure-faults.ts";
 import { cancelFirstChild, forgetCalls, repeatEndings, skipGate, trimBeforeEnding } from "./family-faults.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";
@@ -109,6 +110,8 @@ export interface Variant {
   readonly files?: Partial<FileOptions>;
   /** Set if the fault only shows in an erasure. Holds the options of the erasures, and of the run, that all seeds share. */
   readonly erasures?: { readonly erasures: Partial<ErasureOptions>; readonly options: Partial<SimulationOptions> };
+  /** Set if the fault only shows in what an erasure does to the copies of jobs. Holds the queues that all seeds have. */
+  readonly jobErasures?: Partial<QueueLayout>;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
@@ -186,6 +189,17 @@ const WRONG_FENCES: ClusterConditions = {
     wantsFastFailover: Array.from({ length: NODES_MAX }, () => true),
     hintLieChance: 0.5,
   },
+};
+
+/** Only the queues of the orders and the returns, which share their streams. */
+const SHARED_COPIES: QueueLayout = { hasSecondQueue: false, hasFork: false, hasChildren: false, letters: "shared", finished: "shared" };
+
+const QUICK_JOB_ERASURES: Partial<JobErasureOptions> = {
+  keyCount: 6,
+  phaseMs: 40_000,
+  eraseEveryMs: 40_000,
+  backupEveryMs: null,
+  refusalEveryMs: null,
 };
 
 /** A short run in which nothing holds an erasure up. */
@@ -985,6 +999,20 @@ export const VARIANTS: readonly Variant[] = [
     install: keepReadAhead,
   },
   {
+    name: "erasure-keeps-copies",
+    fault: "the dead letters and the finished jobs of an erased job stay in their streams",
+    factory: composeNodeFactory(),
+    jobErasures: SHARED_COPIES,
+    install: keepCopies,
+  },
+  {
+    name: "erasure-of-copies-by-key",
+    fault: "a shared stream loses the key's records of other sources and of later jobs",
+    factory: composeNodeFactory(),
+    jobErasures: SHARED_COPIES,
+    install: eraseCopiesByKey,
+  },
+  {
     name: "erasure-keeps-recycled-wal",
     fault: "the local WAL reuses files that have erased records",
     factory: composeNodeFactory(),
@@ -1028,6 +1056,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
   if (variant.erasures !== undefined)
     return { ...withErasures(options, variant.erasures.erasures, variant.files), ...variant.erasures.options };
+  if (variant.jobErasures !== undefined) return { ...withJobErasures(options, QUICK_JOB_ERASURES, variant.jobErasures), ...CALM };
   if (variant.queues !== undefined)
     return withQueues(options, { hasGroup: false, sideQueues: 0, fairness: "off", pausesKeys: false, ...variant.queues });
   if (variant.sleepers !== undefined) return withSleepers(options, variant.sleepers);

@@ -5,8 +5,10 @@ import { SHARED_LETTERS } from "../../scenario/job-erasure-options.ts";
 import { type FollowedRequest, milestoneOf } from "../erasures/followed-request.ts";
 import { JobErasureActor, type JobErasureStage } from "./job-erasure-stage.ts";
 import type { JobViewer } from "./job-viewer.ts";
+import type { MarkedOperator } from "./marked-operator.ts";
 
 const POLL_MS = 2000;
+const CHANGES_PER_REQUEST = 6;
 /** Much longer than a chain of further erasures, with the longest backoff and all the steps of the database's clock. */
 const GONE_MS_MAX = 45 * 60_000;
 
@@ -20,6 +22,7 @@ export class SourceEraser extends JobErasureActor {
     shared: JobErasureStage,
     private readonly source: string,
     private readonly viewer: JobViewer,
+    private readonly operator: MarkedOperator,
   ) {
     super(shared, `eraser of ${source}`, POLL_MS);
   }
@@ -53,6 +56,7 @@ export class SourceEraser extends JobErasureActor {
       }
     });
     if (response.kind !== "value") return;
+    if (!this.stage.isOver) world.spawn(this.#disturb());
     if (this.#unfinished.size > 0) world.trace.count("erasure requested during another");
     this.#unfinished.set(response.value.erasure, response.value.status);
   }
@@ -66,6 +70,14 @@ export class SourceEraser extends JobErasureActor {
       world.check(world.nowMs < endMs, () => `an erasure of ${this.source} is stuck, though all faults have ended: ${describe()}`);
       await this.sleep(POLL_MS);
       await this.#poll();
+    }
+  }
+
+  /** Without faults, the first stages of an erasure take less time than a client's pause. */
+  async #disturb(): Promise<void> {
+    for (let count = 0; count < CHANGES_PER_REQUEST && !this.stage.isOver; count++) {
+      await this.operator.changeOneJob();
+      await this.sleep(this.prng.magnitude(1, 500));
     }
   }
 

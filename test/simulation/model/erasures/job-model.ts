@@ -52,7 +52,6 @@ export class JobRun {
   maySucceed = false;
   mayBeCancelled = false;
   mayBeDead = false;
-  mayBeRedriven = false;
   /** The error of its latest confirmed reject. */
   error: string | null = null;
   /** A redrive out of a queue of dead letters changes it. */
