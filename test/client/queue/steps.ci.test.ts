@@ -17,7 +17,8 @@ describe("a step", () => {
     };
     expect([await scene.deliver(handler), await scene.deliver(handler)]).toEqual(["ready", "succeeded"]);
     expect(values).toStrictEqual(Array(2).fill(["1970-01-01T00:00:00.000Z", undefined]));
-    expect([scene.ran, await scene.records()]).toEqual([["date", "nothing"], []]);
+    expect(scene.ran).toEqual(["date", "nothing"]);
+    expect(await scene.records()).toEqual(["step date", "step nothing"]);
   });
 
   test("is found by its name, so new code can add, remove and reorder steps", async () => {

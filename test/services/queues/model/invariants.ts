@@ -158,9 +158,9 @@ function checkUnfinishedIds(state: QueueState): void {
   for (const row of state.unfinishedIds.all()) check(state.hasJobAt(row.position), "the end of a job removes the row of its id", row);
 }
 
-function checkFinishedJobs({ finished, recordsFinishedJobs }: QueueState): void {
+function checkFinishedJobs({ finished, recordsFinishedJobs, keepsFinishedJobs }: QueueState): void {
   const { rows, progress, nextSequence } = finished;
-  check(recordsFinishedJobs || rows.length === 0, "finished jobs wait only if they have a stream", rows);
+  check(recordsFinishedJobs || keepsFinishedJobs || rows.length === 0, "finished jobs wait only if they have a stream", rows);
   check(progress.from <= progress.to && progress.to <= nextSequence, "a batch has only jobs that have ended", progress);
   for (const [index, row] of rows.entries()) {
     check(endSequenceOf(row) > progress.from, "a row that has been appended is removed", row);

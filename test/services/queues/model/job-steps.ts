@@ -1,5 +1,6 @@
 /** The steps of a sequence that concern a job's own steps and signals, and the checks of those. */
 import { expectEqual, fail } from "./difference.ts";
+import { isKept, lastCopyOf } from "./finished/kept.ts";
 import { VERY_LONG_MS } from "./set-ups.ts";
 
 /** A queue deletes steps at its upkeep. Before that, a dead-letter queue may have to trim a letter at its own. */
@@ -39,7 +40,13 @@ export async function readSteps(api, job) {
 export async function checkSteps(api, queue, job) {
   if (queue.hasOldCopies) return;
   const law = `the steps of a ${job.end ?? job.state} job`;
-  expectEqual(law, `${job.name} in "${queue.name}"`, await readSteps(api, job), queue.steps.recordsOf(job));
+  const found = await readSteps(api, job);
+  const ended = lastCopyOf(queue, job.end === "duplicate" ? job.duplicateOf : job);
+  const kept = queue.steps.ownerOf(job) === null ? isKept(queue, ended) : "no";
+  // The link from a duplicate to its original can be forgotten once that has ended.
+  const mayLackSteps = kept === "maybe" || job.end === "duplicate";
+  const isShownAsKept = kept !== "no" && (found.length > 0 || !mayLackSteps);
+  expectEqual(law, `${job.name} in "${queue.name}"`, found, isShownAsKept ? queue.steps.storedRecordsOf(ended) : queue.steps.recordsOf(job));
 }
 
 /** `found` is the job's lookup. A queue learns what a job waits for from its worker's requests. */

@@ -1,15 +1,14 @@
 /**
  * One page of the index of kept jobs. It covers a range of offsets in the stream of those jobs, and has a hash of each name under which a
- * job is looked up: its origin, its id, and its first origin if a redrive has moved it. Pure.
+ * job is looked up: its origin, its id, its SQS `MessageId`, and its first origin if a redrive has moved it. Pure.
  *
  *     version (u8) | stream id (f64) | from (f64) | to (f64) | n hashes (u32) | n offsets, counted from `from` (u16)
  *
- * Numbers are little-endian. The hash functions are part of the format.
+ * The hash functions are part of the format.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
-import type { JobOrigin } from "../../../../wire/jobs.ts";
-import { firstOriginOf } from "../../definitions/record-headers.ts";
-import { keptIdOf } from "./kept-format.ts";
+import { type JobOrigin, SQS_ID_HEADER } from "../../../../wire/jobs.ts";
+import { firstOriginOf, headerText, sentIdBytesOf } from "../../definitions/record-headers.ts";
 
 const VERSION = 1;
 const STREAM_ID_AT = 1;
@@ -22,7 +21,8 @@ const OFFSET_BYTES = 2;
 /** The most offsets that a page can cover. */
 export const PAGE_OFFSETS_MAX = 2 ** 16;
 
-export function hashOfId(id: Uint8Array): number {
+/** A text counts as its UTF-8. */
+export function hashOfId(id: Uint8Array | string): number {
   return Bun.hash.xxHash32(id) | 0;
 }
 
@@ -51,8 +51,10 @@ export class PageBuilder implements IndexPage {
   /** Adds the job whose kept record has this offset. `sent` is the job's own record. */
   addJob(offset: number, queue: string, origin: JobOrigin, sent: StoredRecord): void {
     this.#add(hashOfOrigin(origin), offset);
-    const id = keptIdOf(sent);
+    const id = sentIdBytesOf(sent);
     if (id !== null) this.#add(hashOfId(id), offset);
+    const sqsId = headerText(sent, SQS_ID_HEADER);
+    if (sqsId !== null) this.#add(hashOfId(sqsId), offset);
     const first = firstOriginOf(queue, sent);
     if (first !== null) this.#add(hashOfOrigin(first), offset);
     this.to = offset + 1;
@@ -83,11 +85,11 @@ export class PageBuilder implements IndexPage {
   encode(streamId: number): Uint8Array {
     const bytes = Buffer.alloc(HEAD_BYTES + this.#hashes.length * (HASH_BYTES + OFFSET_BYTES));
     bytes[0] = VERSION;
-    bytes.writeDoubleLE(streamId, STREAM_ID_AT);
-    bytes.writeDoubleLE(this.from, FROM_AT);
-    let at = bytes.writeDoubleLE(this.to, TO_AT);
-    for (const hash of this.#hashes) at = bytes.writeInt32LE(hash, at);
-    for (const distance of this.#distances) at = bytes.writeUInt16LE(distance, at);
+    bytes.writeDoubleBE(streamId, STREAM_ID_AT);
+    bytes.writeDoubleBE(this.from, FROM_AT);
+    let at = bytes.writeDoubleBE(this.to, TO_AT);
+    for (const hash of this.#hashes) at = bytes.writeInt32BE(hash, at);
+    for (const distance of this.#distances) at = bytes.writeUInt16BE(distance, at);
     return bytes;
   }
 }
@@ -96,21 +98,21 @@ export class PageBuilder implements IndexPage {
 export function decodePage(body: Uint8Array | null, streamId: number): IndexPage | null {
   if (body?.[0] !== VERSION) return null;
   const bytes = Buffer.from(body.buffer, body.byteOffset, body.length);
-  if (bytes.readDoubleLE(STREAM_ID_AT) !== streamId) return null;
-  const from = bytes.readDoubleLE(FROM_AT);
+  if (bytes.readDoubleBE(STREAM_ID_AT) !== streamId) return null;
+  const from = bytes.readDoubleBE(FROM_AT);
   const count = (bytes.length - HEAD_BYTES) / (HASH_BYTES + OFFSET_BYTES);
   const hashes = bytes.subarray(HEAD_BYTES, HEAD_BYTES + count * HASH_BYTES);
   const distances = bytes.subarray(HEAD_BYTES + hashes.length);
   return {
     from,
-    to: bytes.readDoubleLE(TO_AT),
+    to: bytes.readDoubleBE(TO_AT),
     offsetsOf(hash) {
       const wanted = Buffer.alloc(HASH_BYTES);
-      wanted.writeInt32LE(hash);
+      wanted.writeInt32BE(hash);
       const offsets: number[] = [];
       // A search of the bytes is much faster than a loop, but can also match across two hashes.
       for (let at = hashes.indexOf(wanted); at >= 0; at = hashes.indexOf(wanted, at + 1)) {
-        if (at % HASH_BYTES === 0) offsets.push(from + distances.readUInt16LE((at / HASH_BYTES) * OFFSET_BYTES));
+        if (at % HASH_BYTES === 0) offsets.push(from + distances.readUInt16BE((at / HASH_BYTES) * OFFSET_BYTES));
       }
       return offsets;
     },

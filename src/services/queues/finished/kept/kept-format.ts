@@ -14,9 +14,9 @@ import type { NewRecord, RecordHeader, StoredRecord } from "../../../../engine/r
 import { utf8Decoder } from "../../../../lib/bytes.ts";
 import { MIB } from "../../../../lib/units.ts";
 import { isUserHeader } from "../../../../wire/header-inheritance.ts";
-import { type JobOrigin, SQS_ID_HEADER } from "../../../../wire/jobs.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { KeptJob, KeptOutcome, SentJob } from "../../definitions/queue-service.ts";
-import { originsHeaderOf, sentIdBytesOf } from "../../definitions/record-headers.ts";
+import { originsHeaderOf } from "../../definitions/record-headers.ts";
 import type { FinishedRow } from "../../state/format/record.ts";
 import type { CopiedSteps } from "./kept-steps.ts";
 
@@ -42,16 +42,6 @@ type StoredEnding = [
   endedAtMs: number,
   details?: Details,
 ];
-
-/** Returns the id by which a kept job is looked up, or null. For a message from SQS, that is its `MessageId`. */
-export function keptIdOf(record: NewRecord): Uint8Array | null {
-  const id = record.headers.findLast(isSqsId)?.value ?? sentIdBytesOf(record);
-  return id === null || id.length === 0 ? null : id;
-}
-
-function isSqsId({ name }: RecordHeader): boolean {
-  return name === SQS_ID_HEADER;
-}
 
 /** `row` says how the job has ended, which must be with a `KeptOutcome`. */
 export function toKeptRecord(source: string, { record, segmentId }: SentJob, row: FinishedRow, steps: CopiedSteps | undefined): NewRecord {

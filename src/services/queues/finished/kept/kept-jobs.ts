@@ -9,16 +9,15 @@
  * A result is not copied. It stays in the job's output, so it goes when that expires or is discarded.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
-import { equalBytes, utf8Encoder } from "../../../../lib/bytes.ts";
 import { MIB } from "../../../../lib/units.ts";
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
 import { isSameOrigin, type JobOrigin } from "../../../../wire/jobs.ts";
 import { parsePageCursor, type QueueContext } from "../../core/context.ts";
 import { keptStreamName } from "../../definitions/kept-stream-names.ts";
 import type { KeptJob, KeptListRequest, KeptPage, StepListOptions, StepPage } from "../../definitions/queue-service.ts";
-import { firstOriginOf } from "../../definitions/record-headers.ts";
+import { firstOriginOf, hasJobId } from "../../definitions/record-headers.ts";
 import { hashOfId, hashOfOrigin } from "./index-page.ts";
-import { fromKeptRecord, keptIdOf, stepsOfKeptRecord } from "./kept-format.ts";
+import { fromKeptRecord, stepsOfKeptRecord } from "./kept-format.ts";
 import type { KeptIndex } from "./kept-index.ts";
 import { listCopiedSteps } from "./kept-steps.ts";
 
@@ -60,17 +59,12 @@ export class KeptJobs {
   async findById(id: string): Promise<KeptJob | null> {
     if (!this.context.state.keepsFinishedJobs) return null;
     await this.appender.flush();
-    const wanted = utf8Encoder.encode(id);
-    const hasId = ({ record }: KeptJob): boolean => {
-      const keptId = keptIdOf(record);
-      return keptId !== null && equalBytes(keptId, wanted);
-    };
-    return (await this.#find(hashOfId(wanted), 0, hasId))?.job ?? null;
+    return (await this.#find(hashOfId(id), 0, ({ record }) => hasJobId(record, id)))?.job ?? null;
   }
 
-  /** Returns null if the job is not kept. As in an unfinished workflow, a message has the steps of the job that has taken it. */
+  /** Returns null if the job is not kept. As before its end, a duplicate has the steps of its original, and a message those of its taker. */
   async listSteps(origin: JobOrigin, from: number, pageBytes = MIB, { withMarks = false }: StepListOptions = {}): Promise<StepPage | null> {
-    let found = await this.#findByOrigin(origin);
+    let found = await this.#findByOrigin(this.context.state.originalOf(origin) ?? origin);
     if (found?.job.takenBy !== undefined) found = await this.#findByOrigin(found.job.takenBy);
     if (found === null) return null;
     const page = listCopiedSteps(stepsOfKeptRecord(found.stored), from, pageBytes, withMarks);
@@ -92,10 +86,17 @@ export class KeptJobs {
     if (stream === null) return null;
     for await (const offset of this.index.findOffsets(stream, hash, sinceMs)) {
       const stored = await this.context.records.loadOne({ streamId: stream.streamId, offset });
-      const job = stored === null ? null : fromKeptRecord(stored);
+      const job = stored === null ? null : this.#decode(stored);
       if (stored !== null && job !== null && isMatch(job)) return job.endedAtMs < this.#expiredBeforeMs ? null : { job, stored };
     }
     return null;
+  }
+
+  /** If a rerun has replaced the job that took a message, the message leads to the replacement. */
+  #decode(stored: StoredRecord): KeptJob | null {
+    const { state } = this.context;
+    const job = fromKeptRecord(stored);
+    return job?.takenBy === undefined ? job : { ...job, takenBy: state.takerOf(job.origin) ?? state.reruns.latestOf(job.takenBy) };
   }
 
   /** Returns one page, which may be short or empty and still have a `next`. A cursor names the offset at which the page begins or ends. */
@@ -109,7 +110,7 @@ export class KeptJobs {
     const fromMs = Math.max(sinceMs, this.#expiredBeforeMs);
     const tail = await records.tailOf(streamId);
     const toPage = (stored: readonly StoredRecord[], nextOffset: number | null): KeptPage => ({
-      jobs: stored.flatMap((record) => fromKeptRecord(record) ?? []).filter(({ endedAtMs }) => endedAtMs >= fromMs),
+      jobs: stored.flatMap((record) => this.#decode(record) ?? []).filter(({ endedAtMs }) => endedAtMs >= fromMs),
       next: nextOffset === null ? null : `${streamId}-${nextOffset}`,
     });
 

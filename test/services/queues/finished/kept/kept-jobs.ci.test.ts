@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { RECORD_HEADERS_MAX } from "../../../../../src/domain/limits.ts";
 import { KIB, MIB } from "../../../../../src/lib/units.ts";
+import { SQS_ID_HEADER } from "../../../../../src/wire/jobs.ts";
 import { settled } from "../../../../support/manual-clock.ts";
 import { job, step } from "../stage.ts";
 import { bodyOf, DAY_MS, hiddenStreams, keptBodies, keptSteps, runWorkflow, startKeeping, withId } from "./keeping.ts";
@@ -97,6 +98,8 @@ test("an id finds the job that has ended last", async () => {
   for (const body of ["first", "second"]) await stage.run(job(body, { "pico-message-id": "a" }));
   expect(bodyOf(await settled(stage.jobs.findKeptById("a")))).toBe("second");
   expect(await settled(stage.jobs.findKeptById("b"))).toBeNull();
+  await stage.run(withId("café 😀"));
+  expect(bodyOf(await settled(stage.jobs.findKeptById("café 😀")))).toBe("café 😀");
 });
 
 test("values beyond 512 KiB are left out, and steps are listed in pages", async () => {
@@ -171,9 +174,12 @@ describe("keepFinishedMs", () => {
     expect([await keptBodies(stage), bodyOf(await settled(stage.jobs.findKeptById("c")))]).toEqual([["c"], "c"]);
   });
 
-  test("is 0 in a queue of SQS", async () => {
+  test("is 0 in a queue of SQS, which keeps its messages by their ids once it is set", async () => {
     using stage = await startKeeping({ labels: { "sqs:MessageRetentionPeriod": "345600" } });
     expect((await stage.describe()).settings.keepFinishedMs).toBe(0);
+    await stage.set({ keepFinishedMs: DAY_MS });
+    await stage.run(job("a", { [SQS_ID_HEADER]: "uuid" }));
+    expect(bodyOf(await settled(stage.jobs.findKeptById("uuid")))).toBe("a");
   });
 });
 

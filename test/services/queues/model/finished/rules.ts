@@ -134,7 +134,9 @@ function checkRecord(ending, record, fields) {
   if (source.isRemovedByUser && body.body === undefined && body.bodyText === undefined) return;
   check("body", body, bodyFieldOf(job.origin.body));
   check("key", record.key ?? null, job.key);
-  check("headers", record.headers, Object.fromEntries(Object.entries(source.headers).filter(([name]) => !name.startsWith("pico-"))));
+  const { "pico-origins": origins, ...headers } = record.headers;
+  check("header for erasures", origins !== undefined, job.key !== null);
+  check("headers", headers, Object.fromEntries(Object.entries(source.headers).filter(([name]) => !name.startsWith("pico-"))));
   // A letter, and a copy that a redrive has moved, have headers of their own.
   if ("pico-dead-queue" in job.origin.headers || "pico-first-ref" in job.origin.headers) return;
   check("id", fields.id ?? null, job.origin.headers["sqs:id"] ?? job.id);
