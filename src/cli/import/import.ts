@@ -100,9 +100,9 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
     signal.throwIfAborted();
   };
   const acceptsDuplicates = values.isOn("--accept-duplicates");
-  const run = new ImportRun({ scanner, spool, topic, partitions, progress, note, beforeRepeat, acceptsDuplicates, signal });
+  const transport = new Transport(toClientOptions(settings, notice), picoError);
+  const run = new ImportRun({ scanner, spool, transport, topic, partitions, progress, note, beforeRepeat, acceptsDuplicates, signal });
   try {
-    const transport = new Transport(toClientOptions(settings, notice), picoError);
     const files = await checkTableFiles(found, { clock: self.clock, signal, note });
     const history = await readHistory(transport, topic, signal);
     using sorter = new RowSorter();

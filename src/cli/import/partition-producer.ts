@@ -7,6 +7,7 @@
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { ImportProducer } from "../../domain/import-producer.ts";
 import { type Batch, toAppended } from "./batches.ts";
+import { EncodedBatch } from "./encoded-batch.ts";
 
 /** Marks the producers that append in this way. The epochs of the others are partition counts, which are far lower. */
 export const PARTITION_EPOCH = 1_000_000;
@@ -29,9 +30,10 @@ export class PartitionProducer {
   ) {}
 
   /** Like `BatchProducer.append`. It must get every batch, in order. */
-  async append(batch: Batch, batchNumber: number): Promise<number> {
+  async append(batch: Batch | EncodedBatch, batchNumber: number): Promise<number> {
     const isDurable = batchNumber < (this.earlier?.lastSeq ?? 0);
-    const appends = [...Map.groupBy(batch, ({ origin }) => origin?.segment ?? 0)].map(async ([partition, rows]) => {
+    const records = batch instanceof EncodedBatch ? batch.decode() : batch;
+    const appends = [...Map.groupBy(records, ({ origin }) => origin?.segment ?? 0)].map(async ([partition, rows]) => {
       const progress = this.#progress.get(partition) ?? { nextSeq: 0, durableCount: 0 };
       this.#progress.set(partition, progress);
       const seq = progress.nextSeq++;

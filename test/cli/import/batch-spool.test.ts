@@ -42,7 +42,7 @@ test("files are kept up to the size limit, in a private file without a name", ()
   using spool = new BatchSpool(3 * BATCH.length);
   const blocks = keepTwoBatches(spool) ?? [];
   expect(keepTwoBatches(spool)).toBeNull();
-  expect([...(spool.read(blocks) ?? [])]).toEqual([RECORDS, RECORDS]);
+  expect(Array.from(spool.read(blocks) ?? [], (batch) => batch.decode())).toEqual([RECORDS, RECORDS]);
   const { nlink, mode } = fs.fstatSync(Number(open.mock.results[0]?.value));
   expect([nlink, mode & 0o777]).toEqual([0, 0o600]);
 });
