@@ -24,15 +24,29 @@ import { Project } from "./project.ts";
 import { type Costs, flagsOf, type Result, ratioOf, renderResults } from "./results.ts";
 import type { Cost, Row, Work } from "./row.ts";
 import { CLIENT_ROWS } from "./rows/clients.ts";
+import { FINISHED_JOB_ROWS } from "./rows/finished-jobs.ts";
+import { GROUP_ROWS } from "./rows/groups.ts";
 import { HTTP_ROWS } from "./rows/http.ts";
 import { PAGE_ROWS } from "./rows/pages.ts";
 import { QUEUE_COMMAND_ROWS } from "./rows/queue-commands.ts";
+import { SEARCH_ROWS } from "./rows/searches.ts";
 import { SQS_ROWS } from "./rows/sqs.ts";
 import { STORAGE_ROWS } from "./rows/storage.ts";
 import { STREAM_COMMAND_ROWS } from "./rows/stream-commands.ts";
 import { Trial } from "./trial.ts";
 
-const ROWS = [...STREAM_COMMAND_ROWS, ...HTTP_ROWS, ...STORAGE_ROWS, ...QUEUE_COMMAND_ROWS, ...SQS_ROWS, ...CLIENT_ROWS, ...PAGE_ROWS];
+const ROWS = [
+  ...STREAM_COMMAND_ROWS,
+  ...HTTP_ROWS,
+  ...SEARCH_ROWS,
+  ...STORAGE_ROWS,
+  ...GROUP_ROWS,
+  ...QUEUE_COMMAND_ROWS,
+  ...FINISHED_JOB_ROWS,
+  ...SQS_ROWS,
+  ...CLIENT_ROWS,
+  ...PAGE_ROWS,
+];
 /** Work without an input gets this many events, with which it can check itself. */
 const SAMPLE_EVENTS = 100;
 

@@ -1,25 +1,29 @@
 /** The tasks of the TypeScript client, under Node or Bun. */
+import assert from "node:assert/strict";
 import { PicoClient } from "picomq/client";
 import { batches, count, events, input, runTask } from "./harness.mjs";
 
 const CONCURRENCY = 100;
 const STEPS_PER_WORKFLOW = 5;
+const PAYLOAD_BYTES = 256 * 1024;
 
 const client = new PicoClient({ url: input.url });
+const stream = client.stream(`/${input.name}`);
 const topic = client.topic(`/${input.name}`);
 const queue = client.queue(input.name);
 
 /** Runs each event as a step, in workflows of five. */
-async function runWorkflows(runStep) {
+async function runWorkflows(runStep, wrap = (handle) => handle) {
   const sends = [];
   for (let at = 0; at < events.length; at += STEPS_PER_WORKFLOW) sends.push(queue.send(at));
   await Promise.all(sends);
-  const handle = async (job) => {
+  const runSteps = wrap(async (job) => {
     const first = job.json();
     const results = [];
     for (const event of events.slice(first, first + STEPS_PER_WORKFLOW)) results.push(await runStep(job, event));
-    results.forEach(count);
-  };
+    return results;
+  });
+  const handle = async (job) => (await runSteps(job)).forEach(count);
   await queue.work(handle, { concurrency: CONCURRENCY, untilEmpty: true, onError: () => {} });
 }
 
@@ -44,6 +48,66 @@ await runTask({
     await queue.work((job) => count(job.json()), { concurrency: CONCURRENCY, untilEmpty: true });
   },
 
+  async jobsWithIds() {
+    for (const batch of batches()) await Promise.all(batch.map((event) => queue.send(event, { id: event.id })));
+    await queue.work((job) => count(job.json()), { concurrency: CONCURRENCY, untilEmpty: true });
+  },
+
+  async lookUpFinished() {
+    for (const { id } of events) {
+      const job = queue.job({ id });
+      assert.equal((await job.describe()).state, "done");
+      assert.equal((await job.steps()).length, 1);
+      count(await job.result());
+    }
+  },
+
+  async searchFinished() {
+    for await (const job of queue.finishedJobs({ where: input.where })) count(job.message.json());
+  },
+
+  erase: () => stream.erase(input.keys, { until: "unreadable" }),
+
+  deleteOffsets: () => client.group(input.name).deleteOffsets(topic.name),
+
+  async concurrentAppends() {
+    const target = { stream, topic }[input.handle];
+    const remaining = events.values();
+    const appendInTurn = async () => {
+      for (const event of remaining) {
+        await target.append({ key: event.customer, body: JSON.stringify(event) });
+        count(event);
+      }
+    };
+    await Promise.all(Array.from({ length: CONCURRENCY }, appendInTurn));
+  },
+
+  async payloads() {
+    for (const event of events) {
+      await stream.appendPayload(Buffer.alloc(PAYLOAD_BYTES, event.id), { key: event.customer });
+      count(event);
+    }
+  },
+
+  async topics() {
+    for (const event of events) {
+      const created = client.topic(`/${input.name}/${event.id}`);
+      await created.create({ partitions: 2 });
+      assert.equal((await created.updateSettings({ partitions: 4 })).partitions, 4);
+      count(event);
+    }
+  },
+
+  async messages() {
+    for (const batch of batches()) await Promise.all(batch.map((event) => queue.send(event, { key: event.city })));
+    const handle = async (job) => {
+      const taken = [];
+      for (let event = job.json(); event !== undefined; event = await job.next(`message ${taken.length}`, 0)) taken.push(event);
+      taken.forEach(count);
+    };
+    await queue.work(handle, { concurrency: CONCURRENCY, untilEmpty: true });
+  },
+
   async results() {
     const refs = [];
     for (const batch of batches()) refs.push(...(await Promise.all(batch.map((event) => queue.send(event, { output: true })))));
@@ -52,6 +116,17 @@ await runTask({
   },
 
   steps: () => runWorkflows((job, event) => job.step(event.id, () => event)),
+
+  stepsWithBytes: () =>
+    runWorkflows(async (job, event) => {
+      const { bytes } = await job.step(event.id, () => ({ bytes: Buffer.from(JSON.stringify(event)), error: new Error(event.type) }));
+      return JSON.parse(bytes);
+    }),
+
+  async testedSteps() {
+    const { failEachStepOnce } = await import("picomq/testing");
+    await runWorkflows((job, event) => job.step(event.id, () => event), failEachStepOnce);
+  },
 
   retriedSteps() {
     const failed = new Set();

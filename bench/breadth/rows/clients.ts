@@ -1,9 +1,10 @@
 /** The clients under Node, Bun and Python. Their tasks are in `../programs`. */
+import assert from "node:assert/strict";
 import { median } from "../../lib/statistics.ts";
 import type { Runtime } from "../project.ts";
 import type { Cost, Row, Work } from "../row.ts";
 import type { Trial } from "../trial.ts";
-import { JOB, measureOnQueue } from "./floors.ts";
+import { JOB, measureOnQueue, taskName } from "./floors.ts";
 
 const EVENT_COUNT = 100_000;
 const IMPORT_ROUNDS = 5;
@@ -19,6 +20,8 @@ const LONG_WORKFLOW_COUNT = 4;
 const LONG_WORKFLOW_STEPS = 900;
 
 const STEPS: Work = { name: "Bun: steps", size: 20_000, run: (trial) => measureOnQueue(trial, "Bun", "steps") };
+
+const PYTHON_STEPS: Work = { name: "Python: steps", size: 5000, run: (trial) => measureOnQueue(trial, "Python", "steps") };
 
 const CONFLUENT_BODIES: Work = {
   name: CONFLUENT.name,
@@ -50,7 +53,79 @@ export const CLIENT_ROWS: readonly Row[] = [
   },
   replayRow("Node", "longWorkflows"),
   replayRow("Python", "long_workflows"),
+  { ...PYTHON_STEPS, unit: "step", measure: BOTH, floor: JOB },
+  ...workflowRows("Bun", STEPS),
+  ...workflowRows("Python", PYTHON_STEPS),
+  ...(["Node", "Bun"] as const).map(topicAppendsRow),
+  besideBun("payloads", "payload", 500, { task: "payloads", needs: "append_payload", prepare: (trial) => trial.createStream() }),
+  besideBun("creating and changing topics", "topic", 500, { task: "topics", needs: "update_settings(partitions" }),
+  {
+    name: "Python: tombstones",
+    unit: "event",
+    size: 2000,
+    measure: BOTH,
+    floor: { name: "single keyed appends", size: 2000, run: (trial) => measureSingleAppends(trial, "single_appends") },
+    needs: "append_tombstone",
+    run: (trial) => measureSingleAppends(trial, "tombstones"),
+  },
 ];
+
+function workflowRows(runtime: Runtime, steps: Work): Row[] {
+  const ofSteps = { unit: "step", size: 5000, measure: BOTH, floor: steps, needs: "failEachStepOnce" } as const;
+  const runTask = (name: string) => (trial: Trial) => measureOnQueue(trial, runtime, taskName(runtime, name));
+  return [
+    { name: `${runtime}: steps with bytes and errors`, ...ofSteps, run: runTask("stepsWithBytes") },
+    { name: `${runtime}: failing each step once in a test`, ...ofSteps, run: runTask("testedSteps") },
+    {
+      name: `${runtime}: messages to workflows`,
+      ...ofSteps,
+      unit: "message",
+      needs: "job.next(",
+      async run(trial) {
+        await trial.queue.create({ attemptsMax: 1, ordered: true });
+        return trial.measureTask(runtime, "with_pico", "messages");
+      },
+    },
+  ];
+}
+
+/** Each of many callers appends one event at a time. */
+function topicAppendsRow(runtime: Runtime): Row {
+  const size = 50_000;
+  const runAfter = (create: (trial: Trial) => Promise<void>, handle: "stream" | "topic") => async (trial: Trial) => {
+    await create(trial);
+    const cost = await trial.measureTask(runtime, "with_pico", "concurrentAppends", { handle });
+    await trial.checkStored();
+    return cost;
+  };
+  const floor = { name: "the same to a stream", size, run: runAfter((trial) => trial.createStream(), "stream") };
+  const run = runAfter((trial) => trial.createTopic(), "topic");
+  return { name: `${runtime}: concurrent appends to a topic`, unit: "event", size, measure: BOTH, floor, run };
+}
+
+interface SharedTask {
+  readonly task: string;
+  readonly needs: string;
+  readonly prepare?: (trial: Trial) => Promise<void>;
+}
+
+/** A task of the Python client, with the same task of the TypeScript client as its floor. */
+function besideBun(title: string, unit: string, size: number, { task, needs, prepare }: SharedTask): Row {
+  const runIn = (runtime: Runtime) => async (trial: Trial) => {
+    await prepare?.(trial);
+    return trial.measureTask(runtime, "with_pico", task);
+  };
+  const floor = { name: "the same in Bun", size, run: runIn("Bun") };
+  return { name: `Python: ${title}`, unit, size, measure: BOTH, floor, needs, run: runIn("Python") };
+}
+
+async function measureSingleAppends(trial: Trial, task: string): Promise<Cost> {
+  const stream = trial.client.stream(`/${trial.name}`);
+  await stream.create({ compact: true });
+  const cost = await trial.measureTask("Python", "with_pico", task);
+  assert.equal((await stream.head()).tail, trial.size);
+  return cost;
+}
 
 function importRow(runtime: Runtime): Row {
   const peer = PEERS[runtime];

@@ -9,6 +9,9 @@ import { encodeEvents, type Trial } from "../trial.ts";
 /** The size of the rows that handle events in bulk. */
 export const EVENT_COUNT = 200_000;
 
+/** About one event in a hundred has more. */
+export const RARE_CENTS = 49_500;
+
 export const BINARY_PAGES = `format=binary&bytes=${MIB}`;
 
 export const KCAT_PRODUCE: Work = {
@@ -67,6 +70,11 @@ export const JOB: Work = { name: "sending and running a job", size: 50_000, run:
 export async function measureOnQueue(trial: Trial, runtime: Runtime, task: string, input: object = {}): Promise<Cost> {
   await trial.queue.create({ attemptsMax: 1 });
   return trial.measureTask(runtime, "with_pico", task, input);
+}
+
+/** Both clients have a task of this name, which Python writes in snake case. */
+export function taskName(runtime: Runtime, name: string): string {
+  return runtime === "Python" ? name.replace(/[A-Z]/g, (capital) => `_${capital.toLowerCase()}`) : name;
 }
 
 /** Reads a whole stream over the Pico protocol. */

@@ -44,7 +44,7 @@ const SIGNED_APPENDS: Work = {
     measureWithToken(trial, () => postAsRoot(`${trial.node.url()}/_sys/sign`, { ...scopeOf(trial), subject: SUBJECT, ttlSeconds: 3600 })),
 };
 
-const LOOKUP_BY_REF: Work = {
+export const LOOKUP_BY_REF: Work = {
   name: "a job by its reference",
   size: REQUEST_COUNT,
   async run(trial) {
@@ -101,6 +101,18 @@ export const HTTP_ROWS: readonly Row[] = [
   },
   { name: "HTTP: JSON lines", ...OF_LINES, run: (trial) => measureLines(trial, "") },
   { name: "HTTP: JSON lines with a key field", ...OF_LINES, run: (trial) => measureLines(trial, "?keyField=customer") },
+  { name: "HTTP: JSON lines with a time field", ...OF_LINES, run: (trial) => measureLines(trial, "?eventTimeField=at") },
+  {
+    name: "HTTP: split JSON arrays, with an optional key and Unix times",
+    ...OF_LINES,
+    run: (trial) =>
+      measureBatches(
+        trial,
+        `${trial.streamUrl}?split=true&keyField=coupon?&eventTimeField=at`,
+        { "content-type": "application/json" },
+        (events) => JSON.stringify(events.map((event) => ({ ...event, at: Date.parse(event.at) / 1000 }))),
+      ),
+  },
   {
     name: "HTTP: batches with zstd",
     ...OF_EVENTS,
@@ -216,7 +228,7 @@ function measureLines(trial: Trial, query: string): Promise<Cost> {
 }
 
 /** The lookups are spread over all jobs, and their number does not depend on the size. */
-function measureLookups(trial: Trial, lookUp: (index: number) => Promise<void>): Promise<Cost> {
+export function measureLookups(trial: Trial, lookUp: (index: number) => Promise<void>): Promise<Cost> {
   const stride = 7919;
   return trial.measure(async () => {
     for (let lookup = 0; lookup < LOOKUP_COUNT; lookup++) await lookUp((lookup * stride) % trial.size);

@@ -1,4 +1,4 @@
-/** The work on stored data: compaction, erasure, backups and copies. */
+/** The work on stored data: compaction, erasure, tables, backups and copies. */
 import assert from "node:assert/strict";
 import { ChildServer } from "../../../test/support/child-server.ts";
 import { eventually } from "../../../test/support/eventually.ts";
@@ -37,6 +37,32 @@ const PLAIN_COPY: Work = {
   },
 };
 
+export const ERASE: Work = {
+  name: "pico erase",
+  ...OF_EVENTS,
+  async run(trial) {
+    await fillAndStop(trial);
+    await trial.node.resume();
+    const keys = erasedKeysOf(trial);
+    const cost = await trial.measurePico(["erase", trial.name, "--until=unreadable", ...keys.map((key) => `--key=${key}`)]);
+    await trial.checkStored(trial.events.filter(({ customer }) => !keys.includes(customer)));
+    return cost;
+  },
+};
+
+const TABLE_FLUSH: Work = {
+  name: "writing the table",
+  ...OF_EVENTS,
+  async run(trial) {
+    await trial.fillStream();
+    const { project, node, name } = trial;
+    return trial.measure(async () => {
+      await trial.client.stream(`/${name}`).updateSettings({ files: "iceberg" });
+      await project.run([project.pico, "topic", "flush", name, "--endpoint", node.url()]);
+    });
+  },
+};
+
 export const STORAGE_ROWS: readonly Row[] = [
   {
     name: "compaction",
@@ -55,18 +81,17 @@ export const STORAGE_ROWS: readonly Row[] = [
       });
     },
   },
+  { ...ERASE, ...OF_EVENTS, measure: "server µs", floor: BINARY_APPENDS, needs: "pico erase" },
   {
-    name: "pico erase",
+    name: "pico topic drop-table",
     ...OF_EVENTS,
     measure: "server µs",
-    floor: BINARY_APPENDS,
-    needs: "pico erase",
+    floor: TABLE_FLUSH,
+    needs: "drop-table",
     async run(trial) {
-      await fillAndStop(trial);
-      await trial.node.resume();
-      const keys = new Set(trial.events.slice(0, 10).map(({ customer }) => customer));
-      const cost = await trial.measurePico(["erase", trial.name, "--until=unreadable", ...[...keys].map((key) => `--key=${key}`)]);
-      await trial.checkStored(trial.events.filter(({ customer }) => !keys.has(customer)));
+      await TABLE_FLUSH.run(trial);
+      const cost = await trial.measurePico(["topic", "drop-table", trial.name, "--yes"]);
+      assert.match(await Bun.file(trial.project.path("stderr")).text(), /dropped=true/);
       return cost;
     },
   },
@@ -117,6 +142,11 @@ export const STORAGE_ROWS: readonly Row[] = [
     },
   },
 ];
+
+/** The customers of the first ten events. */
+export function erasedKeysOf(trial: Trial): string[] {
+  return [...new Set(trial.events.slice(0, 10).map(({ customer }) => customer))];
+}
 
 /** Leaves the events in data objects. */
 async function fillAndStop(trial: Trial): Promise<void> {

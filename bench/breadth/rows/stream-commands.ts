@@ -6,11 +6,16 @@ import { sendAll } from "../../lib/bulk.ts";
 import { tallyOf } from "../events.ts";
 import type { Cost, Row, Work } from "../row.ts";
 import type { Trial } from "../trial.ts";
-import { EVENT_COUNT, KCAT_CONSUME, KCAT_PRODUCE, PICO_READ } from "./floors.ts";
+import { EVENT_COUNT, KCAT_CONSUME, KCAT_PRODUCE, PICO_READ, RARE_CENTS } from "./floors.ts";
 
 const OF_EVENTS = { unit: "event", size: EVENT_COUNT, measure: "client µs" } as const;
-/** About one event in a hundred has more. */
-const RARE_CENTS = 49_500;
+const COMMENT_COUNT = 1000;
+
+const CSV_IMPORT: Work = {
+  name: "pico import: CSV",
+  size: EVENT_COUNT,
+  run: async (trial) => measureImport(trial, await trial.file("csv")),
+};
 
 const DUCKDB_EXPORT: Work = {
   name: "DuckDB, JSON Lines to Parquet",
@@ -30,19 +35,32 @@ const DUCKDB_SEARCH: Work = {
 };
 
 export const STREAM_COMMAND_ROWS: readonly Row[] = [
-  { name: "pico import: CSV", ...OF_EVENTS, floor: duckDbToJson("csv"), run: (trial) => measureImport(trial, "csv") },
-  { name: "pico import: Parquet", ...OF_EVENTS, floor: duckDbToJson("parquet"), run: (trial) => measureImport(trial, "parquet") },
-  { name: "pico import: JSON Lines", ...OF_EVENTS, floor: KCAT_PRODUCE, run: (trial) => measureImport(trial, "jsonl") },
+  { ...CSV_IMPORT, ...OF_EVENTS, floor: duckDbToJson("csv") },
   {
-    name: "pico append",
+    name: "pico import: Parquet",
+    ...OF_EVENTS,
+    floor: duckDbToJson("parquet"),
+    run: async (trial) => measureImport(trial, await trial.file("parquet")),
+  },
+  { name: "pico import: JSON Lines", ...OF_EVENTS, floor: KCAT_PRODUCE, run: async (trial) => measureImport(trial, await trial.file()) },
+  {
+    name: "pico import: CSV after comments",
+    ...OF_EVENTS,
+    floor: CSV_IMPORT,
+    needs: "keyField",
+    async run(trial) {
+      const path = trial.project.path(`${trial.name}.csv`);
+      await Bun.write(path, "# exported from the shop\n".repeat(COMMENT_COUNT) + (await Bun.file(await trial.file("csv")).text()));
+      return measureImport(trial, path);
+    },
+  },
+  { name: "pico append", ...OF_EVENTS, floor: KCAT_PRODUCE, run: (trial) => measureAppend(trial, []) },
+  {
+    name: "pico append with an optional key and a time field",
     ...OF_EVENTS,
     floor: KCAT_PRODUCE,
-    async run(trial) {
-      await trial.createStream();
-      const cost = await trial.measurePico(["append", trial.name], await trial.file());
-      await trial.checkStored();
-      return cost;
-    },
+    needs: "keyField",
+    run: (trial) => measureAppend(trial, ["--key-field", "coupon?", "--event-time-field", "at"]),
   },
   { ...PICO_READ, ...OF_EVENTS, floor: KCAT_CONSUME },
   {
@@ -112,9 +130,16 @@ function duckDbToJson(format: "csv" | "parquet"): Work {
   };
 }
 
-async function measureImport(trial: Trial, format: "csv" | "parquet" | "jsonl"): Promise<Cost> {
+async function measureImport(trial: Trial, path: string): Promise<Cost> {
   await trial.createStream();
-  const cost = await trial.measurePico(["import", trial.name, await trial.file(format)]);
+  const cost = await trial.measurePico(["import", trial.name, path]);
+  await trial.checkStored();
+  return cost;
+}
+
+async function measureAppend(trial: Trial, flags: readonly string[]): Promise<Cost> {
+  await trial.createStream();
+  const cost = await trial.measurePico(["append", trial.name, ...flags], await trial.file());
   await trial.checkStored();
   return cost;
 }
