@@ -193,6 +193,33 @@ describe("an erasure of a source", () => {
     }
   });
 
+  test("leaves the copies, and names them, while the cluster has a node of release 0.11.0", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = new JobRequests(cluster, await cluster.start(1, 17));
+    await queue.call("PUT", "", {});
+    await postDead(queue, OTHER, ERASED);
+    await erase(queue);
+    expect(bodiesOf(await queue.dead())).toEqual(["other"]);
+    expect(await wordsIn(queue, "/jobs/dead")).toEqual(["other", "secret"]);
+    expect((await statusOf(queue)).reached).toEqual([]);
+    expect(await unreachedOf(queue)).toContainEqual(expect.stringContaining("streams of dead letters"));
+  });
+
+  test("names a stream of copies that has been protected since the request, and schedules", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
+    await queue.call("PUT", "/schedules/daily", { cron: "0 0 * * *" });
+    await postDone(queue, ERASED);
+    {
+      using _held = holdRemoval();
+      await startErasure(queue);
+      await new PicoClient({ url: queue.node.url }).stream("/finished").configure({ protected: true });
+    }
+    await untilUnreadable(queue);
+    expect(await wordsIn(queue, "/finished")).toEqual(["secret"]);
+    expect(await unreachedOf(queue)).toEqual([expect.stringContaining("1 protected stream"), expect.stringContaining("schedules of 1 queue")]);
+  });
+
   test.each([
     ["removes them if no other source shares the stream", false],
     ["names them if another source does", true],
