@@ -35,7 +35,7 @@ export interface ErasureStatus {
   /** The note describes a failure. The stage is tried again until it succeeds. */
   readonly isFailing: boolean;
   /** The copies that queues have made and that are erased too, such as "2 dead letters". It is complete from `unreadable` on. */
-  readonly reached?: readonly string[];
+  readonly reached: readonly string[];
   /** The places where the records may still be afterwards, each with its remedy. */
   readonly unreached: readonly string[];
 }

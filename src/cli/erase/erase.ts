@@ -105,7 +105,7 @@ async function follow(self: ProgramProcess, erasures: ErasureRequests, first: Er
   const printChange = changePrinter(self);
   const printedPlaces = new Set<string>();
   let hasMatchedNothing = false;
-  const printPlaces = ({ reached = [], unreached }: ErasureStatus): void => {
+  const printPlaces = ({ reached, unreached }: ErasureStatus): void => {
     for (const line of [...reached.map((place) => `reached: ${place}`), ...unreached.map((place) => `not reached: ${place}`)]) {
       if (!printedPlaces.has(line)) printNote(self, line);
       printedPlaces.add(line);
@@ -116,7 +116,7 @@ async function follow(self: ProgramProcess, erasures: ErasureRequests, first: Er
     // Until then, the server has yet to learn what the queues have.
     if (isUnreadable || until === "started") printPlaces(status);
     if (status.note !== "") printChange(describeStage(status));
-    hasMatchedNothing = isUnreadable && status.recordCount === 0 && (status.reached ?? []).length === 0;
+    hasMatchedNothing = isUnreadable && status.recordCount === 0 && status.reached.length === 0;
   };
 
   await printLines(self, [`started id=${first.id} keys=${first.keyCount}`]);

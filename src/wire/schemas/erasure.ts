@@ -15,9 +15,7 @@ export const ErasureStatusSchema = t.Object(
     recordCount: Count("The stored records that have been erased so far"),
     note: t.String({ description: "What the stage is waiting for, or why it is failing; empty if there is nothing to report" }),
     isFailing: t.Boolean({ description: "Whether the note describes a failure. The stage is tried again until it succeeds" }),
-    reached: t.Optional(
-      t.Array(t.String(), { description: "The copies that queues have made and that are erased too; complete from `unreadable` on" }),
-    ),
+    reached: t.Array(t.String(), { description: "The copies in queues that are erased too; complete from `unreadable` on" }),
     unreached: t.Array(t.String(), { description: "The places where the records may still be afterwards, each with its remedy" }),
   },
   { $id: "ErasureStatus" },

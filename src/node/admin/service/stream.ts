@@ -71,7 +71,7 @@ export async function describeStream(
     ...describeForks(view, entry, isVisible),
     objects: describeObjects(objects),
     serving: stats === null ? null : describeServing(stats),
-    ...(erasure !== null && { erasure: { ...erasure, reached: [...(erasure.reached ?? [])], unreached: [...erasure.unreached] } }),
+    ...(erasure !== null && { erasure: { ...erasure, reached: [...erasure.reached], unreached: [...erasure.unreached] } }),
   };
 }
 

@@ -213,11 +213,14 @@ describe("an erasure of a source", () => {
     {
       using _held = holdRemoval();
       await startErasure(queue);
-      await new PicoClient({ url: queue.node.url }).stream("/finished").configure({ protected: true });
+      await new PicoClient({ url: queue.node.url }).topic("/finished").updateSettings({ protected: true });
     }
     await untilUnreadable(queue);
     expect(await wordsIn(queue, "/finished")).toEqual(["secret"]);
-    expect(await unreachedOf(queue)).toEqual([expect.stringContaining("1 protected stream"), expect.stringContaining("schedules of 1 queue")]);
+    expect(await unreachedOf(queue)).toEqual([
+      expect.stringContaining("1 protected stream"),
+      expect.stringContaining("schedules of 1 queue"),
+    ]);
   });
 
   test.each([
