@@ -109,7 +109,7 @@ export class ObjectSearch {
   async #search(entry: ObjectEntry, findings: Findings): Promise<ErasedRecords> {
     const { clock, settings, stopping } = this.deps;
     const pace = new TimeSlicer(clock, { signal: stopping });
-    const scan = await ObjectScan.open(this.#merger.scanDeps(pace), entry, settings.windowBytesMax);
+    const scan = await ObjectScan.open({ ...this.#merger.scanDeps(pace), freesBlocks: true }, entry, settings.windowBytesMax);
     return findErased(scan, { selection: this.records, pace, onErased: (streamId, cursor) => findings.add(streamId, cursor) });
   }
 
