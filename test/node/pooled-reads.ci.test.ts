@@ -1,4 +1,5 @@
 /** Reads from local files through real sockets, which must have copied pooled memory before the node releases and spoils it. */
+
 import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -10,6 +11,7 @@ import { Loan } from "../../src/lib/buffer-pool.ts";
 import { concatBytes } from "../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../src/lib/units.ts";
 import { decodePicoBinaryPage, encodePicoBinaryAppend } from "../../src/wire/pico-binary-batch.ts";
+import { produce } from "../api/kafka/data/requests.ts";
 import { RawConsumer } from "../api/kafka/fetch/raw-consumer.ts";
 import { readFetchedRecords } from "../api/kafka/support/batches.ts";
 import { startKafkaNode } from "../api/kafka/support/nodes.ts";
@@ -19,7 +21,8 @@ import { TestAuthority } from "../support/certificates.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 const RECORD_BYTES = 4 * KIB;
-const APPEND_BYTES = 256 * KIB;
+const APPEND_BYTES = MIB;
+const KAFKA_BATCH_BYTES = 64 * KIB;
 /** A response of this size does not fit into the buffers of a socket. */
 const STREAM_BYTES = 4 * MIB;
 const NAMES = ["a", "b", "c", "d"];
@@ -29,20 +32,34 @@ const written = Object.fromEntries(NAMES.map((name) => [name, random.bytes(STREA
 const directory = mkdtempSync(join(tmpdir(), "pico-pooled-"));
 const settings = { ...settingsIn(directory), auth: { isRequired: false, bootstrapToken: null } };
 
+function recordsOf(name, start, bytes) {
+  return Array.from({ length: bytes / RECORD_BYTES }, (_, at) => {
+    const from = start + at * RECORD_BYTES;
+    return { key: null, headers: [], body: written[name].subarray(from, from + RECORD_BYTES) };
+  });
+}
+
+function post(url, records) {
+  return fetch(url, { method: "POST", headers: { "content-type": "application/vnd.picomq.batch" }, body: encodePicoBinaryAppend(records) });
+}
+
 beforeAll(async () => {
   await using node = await startKafkaNode(settings);
   for (const name of NAMES) {
     await fetch(`${node.http.pico}/${name}`, { method: "PUT" });
     for (let start = 0; start < STREAM_BYTES; start += APPEND_BYTES) {
-      const records = Array.from({ length: APPEND_BYTES / RECORD_BYTES }, (_, at) => {
-        const from = start + at * RECORD_BYTES;
-        return { key: null, headers: [], body: written[name].subarray(from, from + RECORD_BYTES) };
-      });
-      const headers = { "content-type": "application/vnd.picomq.batch" };
-      const response = await fetch(`${node.http.pico}/${name}`, { method: "POST", headers, body: encodePicoBinaryAppend(records) });
+      const response = await post(`${node.http.pico}/${name}`, recordsOf(name, start, APPEND_BYTES));
       expect(response.status).toBe(200);
     }
   }
+  using client = await node.connect();
+  await client.request("CreateTopics", 7, { topics: [{ name: "topic", numPartitions: 2, replicationFactor: 1 }], timeoutMs: 60_000 });
+  // One partition has wrapped batches, and the other native ones.
+  const batches = Array.from({ length: STREAM_BYTES / KAFKA_BATCH_BYTES }, (_, at) =>
+    recordsOf("a", at * KAFKA_BATCH_BYTES, KAFKA_BATCH_BYTES),
+  );
+  for (const offset of await Promise.all(batches.map((records) => produce(client, "topic", records)))) expect(offset).toBeNumber();
+  expect((await post(`${node.http.pico}/topic?partition=1`, recordsOf("b", 0, STREAM_BYTES))).status).toBe(200);
 }, 180_000);
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -119,4 +136,17 @@ describe.each([false, true])("with TLS: %p", (hasTls) => {
     },
     180_000,
   );
+
+  test("a reader of a whole topic gets the bytes of each partition", async () => {
+    using fills = spyOn(Loan.prototype, "fill");
+    const bodies = [[], []];
+    for (let position = "", isUpToDate = false; !isUpToDate; ) {
+      const response = await fetch(`${node.http.pico}/topic?bytes=${MIB}&position=${position}`, { tls: { ca: authority.root } });
+      for (const { segment, body_b64 } of await response.json()) bodies[segment].push(Uint8Array.fromBase64(body_b64));
+      position = response.headers.get("Pico-Position");
+      isUpToDate = response.headers.has("Pico-Up-To-Date");
+    }
+    expect([Buffer.compare(concatBytes(bodies[0]), written.a), Buffer.compare(concatBytes(bodies[1]), written.b)]).toEqual([0, 0]);
+    expect(fills.mock.calls.length).toBeGreaterThan(4);
+  }, 180_000);
 });

@@ -17,6 +17,9 @@ export const SMALL_BATCH_BYTES = 4 * KIB;
 
 const NO_LEADER_EPOCH = -1;
 
+/** Shared by all batches that fit, because unwrapping never yields. New memory for each would cost more than the copy. */
+const scratch = new Uint8Array(128 * KIB);
+
 /** Writes the batch with the base offset and leader epoch that consumers get. Kafka's checksum covers neither. */
 export function wrapBatch(out: ByteWriter, baseOffset: number, timestampMs: number, batch: WrappedBatch, earlierMaxMs: number): void {
   encodeWrappedBatch(out, baseOffset, timestampMs, batch, earlierMaxMs);
@@ -64,11 +67,18 @@ function decodeRecords(batch: RecordBatchView, decompressedBytes: number): Packe
   try {
     // Packing overwrites its input. Decompression never waits, because it gets no background thread.
     const records =
-      compression === "none" ? new Uint8Array(sent) : runInline(decompress(compression, sent, decompressedBytes) as Steps<Uint8Array>);
+      compression === "none" ? copyForPacking(sent) : runInline(decompress(compression, sent, decompressedBytes) as Steps<Uint8Array>);
     return runInline(packRecords(records, batch.count, baseTimestampMs));
   } catch (error) {
     throw error instanceof BatchError ? corrupt(batch, error.message) : error;
   }
+}
+
+/** The result is valid until the next call. */
+function copyForPacking(records: Uint8Array): Uint8Array {
+  if (records.length > scratch.length) return new Uint8Array(records);
+  scratch.set(records);
+  return scratch.subarray(0, records.length);
 }
 
 function corrupt({ baseOffset }: RecordBatchView, problem: string): PicoError {

@@ -6,6 +6,7 @@ import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { WorkPermits } from "../../../lib/async/work-permits.ts";
+import type { BufferPool } from "../../../lib/buffer-pool.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -48,6 +49,7 @@ export interface TopicsDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly streams: Streams;
+  readonly buffers: BufferPool;
   /** @default AMPLE_BUDGETS */
   readonly budgets?: MemoryBudgets | undefined;
   readonly ids: StreamIdAllocator;
