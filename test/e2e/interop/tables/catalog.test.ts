@@ -63,16 +63,19 @@ test("the guide leads from kcat to PyIceberg", async () => {
   expect(rows.trimEnd().split("\n")).toEqual(script.match(/(?<=^#> ).*/gm) ?? []);
 });
 
-test("the guide to finished jobs leads from the setting to DuckDB", async () => {
+test("the guide to finished jobs leads from a kept job to DuckDB", async () => {
   await using folder = await makeTemporaryFolder();
   await using node = await startNode(folder.path, []);
-  const [setUp = "", ...commands] = Array.from(JOBS_GUIDE.matchAll(/^```sh\n(.*?)^```$/gms), ([, block = ""]) => block);
+  const blocks = Array.from(JOBS_GUIDE.matchAll(/^```sh\n(.*?)^```$/gms), ([, block = ""]) => block);
+  const [runJob = "", searchKept = "", setUp = "", ...commands] = blocks;
+  await runInShell(runJob, folder.path, node.url);
+  const kept = await runInShell(searchKept, folder.path, node.url);
   await runInShell(setUp, folder.path, node.url);
   const stream = new PicoClient({ url: node.url }).topic("/orders/finished");
   const readJobs = () => Array.fromAsync(stream.records({ live: "off" }), (record) => record.json());
   await eventually("the four jobs are in the stream", async () => (await readJobs()).length === 4);
   const output = await runInShell(commands.join(""), folder.path, node.url);
-  expect(output.split("\n", 2).map((line) => `#> ${line.trim()}`)).toEqual(JOBS_GUIDE.match(/^#> .*/gm));
+  expect((kept + output).split("\n", 3).map((line) => `#> ${line.trim()}`)).toEqual(JOBS_GUIDE.match(/^#> .*/gm));
 
   // A job that dies again after a redrive has two records, but is one job.
   await runInShell("pico queue redrive orders; pico queue work orders --until-empty -- false", folder.path, node.url);
