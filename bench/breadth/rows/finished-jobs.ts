@@ -43,7 +43,7 @@ export const FINISHED_JOB_ROWS: readonly Row[] = [
       });
     },
   },
-  listRow("pico queue jobs: kept jobs", [], () => true),
+  listRow("pico queue jobs: all kept jobs", ["--where", ".cents > 0"], () => true),
   listRow("pico queue jobs: a search of kept jobs", ["--where", RARE_CONDITION], isRare),
   erasureRow("pico erase", (trial, keys) =>
     trial.measurePico(["erase", trial.name, "--until=unreadable", ...keys.map((key) => `--key=${key}`)]),
