@@ -74,9 +74,10 @@ export class JobAuditor extends JobErasureActor {
     const hasId = run.job.id !== null && plan.settings.source === run.job.source;
     const isKept = plan.settings.keepFinishedMs > 0 && (hasId || run.steps.length > 0 || run.outputs.has(run.latestRef));
     if (!isKept) return;
-    const kept = await this.#require("lookup of a kept job", run, async (jobs) => [await jobs.findKept(run.latestRef)]);
+    const [kept] = await this.#require("lookup of a kept job", run, async (jobs) => [await jobs.findKept(run.latestRef)]);
     this.#expect(`the kept record of ${run}`, kept, [run.job.body]);
-    this.#expect(`the kept steps of ${run}`, await this.#readSteps(run, "kept"), run.steps);
+    // A queue gives up the steps if it cannot append the job for a minute, and says so.
+    if (kept?.stepsOmitted !== true) this.#expect(`the kept steps of ${run}`, await this.#readSteps(run, "kept"), run.steps);
     world.trace.count(`spared job is kept, ${outcome}`);
   }
 
