@@ -38,7 +38,8 @@ export class JobAuditor extends JobErasureActor {
       const job = found.get(run);
       if (plan === undefined || job === undefined) return;
       await (job.state === "done" ? this.#checkEnded(run, plan, job) : this.#checkUnfinished(run, job));
-      await this.#checkOutputs(run);
+      // The reference of a job that has been rerun leads to the output of its replacement.
+      if (job.state !== "done" || job.replacedBy === undefined) await this.#checkOutputs(run);
       this.#checkRecords(run, plan);
     });
     this.#checkSearch();
@@ -166,7 +167,7 @@ export class JobAuditor extends JobErasureActor {
 
   #spared(markers: Iterable<string>): string[] {
     const { model } = this.shared;
-    return [...markers].filter((text) => model.marker(text).kind === "body" && !model.mayBeErased(model.marker(text).job, "forked"));
+    return [...markers].filter((text) => model.marker(text).kind === "body" && !model.mayBeErased(model.marker(text).job));
   }
 
   async #readStreams(): Promise<void> {

@@ -130,14 +130,14 @@ export class JobModel {
     return erasure;
   }
 
-  /** Whether an erasure may have removed anything of the job in this queue, or with null in any queue. */
-  mayBeErased(job: MarkedJob, queue: string | null = null): boolean {
+  /** Whether an erasure may have removed anything of the job in this queue, or by default in any queue. */
+  mayBeErased(job: MarkedJob, queue?: string): boolean {
     const hasLetter = job.runs.some(({ mayBeDead }) => mayBeDead);
     return this.erasures.some(({ name, keys, answeredMs }) => {
       if (!keys.has(job.key) || job.sentMs > answeredMs) return false;
       if (name === SHARED_LETTERS) return hasLetter;
-      // The fork's queue also runs the records that the fork shares with its source.
-      return name === job.source || (name === ORDERS_FORK && job.source === ORDERS && queue === "forked");
+      // The fork's queue also runs the records that the fork shares with its source, and passes its copies of them on.
+      return name === job.source || (name === ORDERS_FORK && job.source === ORDERS && queue !== "orders" && queue !== "audit");
     });
   }
 
