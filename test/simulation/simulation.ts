@@ -191,6 +191,7 @@ class Run {
       this.#subscriptions?.noteApplied(command);
       this.#files?.checker.noteApplied(command);
       this.#erasures?.noteApplied(command, details.requestId);
+      this.#jobErasures?.noteApplied(command);
     };
     const ownership = new OwnershipChecker(world, this.#checker);
     const client = new Client(world, cluster, (response) => ownership.note(response));

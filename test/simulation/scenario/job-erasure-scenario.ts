@@ -3,6 +3,7 @@
  * 1. After "unreadable", no call returns anything that a queue has made of the key's jobs. After "gone", no store has it.
  * 2. No job of another key, another source or a later send loses anything.
  */
+import type { Command } from "../../../src/metadata/commands/command.ts";
 import { BackupTaker, DeleteRefuser } from "../actors/erasures/delete-blockers.ts";
 import { JobAuditor } from "../actors/job-erasures/job-auditor.ts";
 import type { JobErasureStage } from "../actors/job-erasures/job-erasure-stage.ts";
@@ -76,7 +77,11 @@ export class JobErasureScenario {
     return actors;
   }
 
-  /** Requests one more erasure of each source, and does not wait for it. */
+  noteApplied({ type }: Command): void {
+    if (type === "finish_erasure_stage") for (const eraser of this.#erasers) eraser.wake();
+  }
+
+  /** Requests one more erasure of each source. Only `drain` follows them, because a restore may take back a milestone. */
   async startErasures(): Promise<void> {
     await Promise.all(this.#erasers.map((eraser) => eraser.start()));
   }

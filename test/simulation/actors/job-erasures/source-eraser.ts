@@ -1,5 +1,6 @@
 /** Erases keys from one source, without waiting for its earlier requests, and follows each. It has the laws checked at every milestone. */
-import type { ErasureStatus } from "../../../../src/wire/erasure.ts";
+import { describeErasure } from "../../../../src/services/erasure/status.ts";
+import type { ErasureMilestone, ErasureStatus } from "../../../../src/wire/erasure.ts";
 import { covers, type JobErasure } from "../../model/erasures/job-model.ts";
 import { SHARED_LETTERS } from "../../scenario/job-erasure-options.ts";
 import { type FollowedRequest, milestoneOf } from "../erasures/followed-request.ts";
@@ -7,16 +8,23 @@ import { JobErasureActor, type JobErasureStage } from "./job-erasure-stage.ts";
 import type { JobViewer } from "./job-viewer.ts";
 import type { MarkedOperator } from "./marked-operator.ts";
 
-const POLL_MS = 2000;
+const POLL_MS = 10_000;
 const CHANGES_PER_REQUEST = 6;
 /** Much longer than a chain of further erasures, with the longest backoff and all the steps of the database's clock. */
 const GONE_MS_MAX = 45 * 60_000;
+/** It has no effect on the milestone. */
+const ANY_SETUP = { hasBucket: false, hasMirror: false, isMetadataInPostgres: false, isWalInPostgres: false };
+
+interface AcceptedRequest {
+  readonly erasure: JobErasure;
+  readonly ids: FollowedRequest;
+  status: ErasureStatus;
+  /** Ends the pause between two polls. Null until the request is followed. */
+  wake: (() => void) | null;
+}
 
 export class SourceEraser extends JobErasureActor {
-  /** The accepted requests that are not gone yet. */
-  readonly #unfinished = new Map<JobErasure, FollowedRequest>();
-  readonly #statuses = new Map<JobErasure, ErasureStatus>();
-  #nextRequestMs = 0;
+  readonly #unfinished = new Set<AcceptedRequest>();
 
   constructor(
     shared: JobErasureStage,
@@ -24,17 +32,20 @@ export class SourceEraser extends JobErasureActor {
     private readonly viewer: JobViewer,
     private readonly operator: MarkedOperator,
   ) {
-    super(shared, `eraser of ${source}`, POLL_MS);
+    super(shared, `eraser of ${source}`, shared.options.eraseEveryMs);
   }
 
   protected async act(): Promise<void> {
-    const { nowMs } = this.stage.world;
-    const isDue = this.#nextRequestMs > 0 && nowMs >= this.#nextRequestMs;
-    if (isDue || this.#nextRequestMs === 0) this.#nextRequestMs = nowMs + this.prng.around(this.shared.options.eraseEveryMs);
-    if (isDue) await this.start();
-    await this.#poll();
+    await this.start();
+    this.#followAll();
+    // Without faults, the first stages of an erasure take less time than the operator's own pause.
+    for (let count = 0; count < CHANGES_PER_REQUEST && !this.stage.isOver; count++) {
+      await this.operator.changeOneJob();
+      await this.sleep(this.prng.magnitude(1, 500));
+    }
   }
 
+  /** Makes a request, but does not follow it yet. */
   async start(): Promise<void> {
     const { prng, source } = this;
     const { world } = this.stage;
@@ -56,55 +67,68 @@ export class SourceEraser extends JobErasureActor {
       }
     });
     if (response.kind !== "value") return;
-    if (!this.stage.isOver) world.spawn(this.#disturb());
     if (this.#unfinished.size > 0) world.trace.count("erasure requested during another");
-    this.#unfinished.set(response.value.erasure, response.value.status);
+    this.#unfinished.add({ ...response.value, ids: response.value.status, wake: null });
+  }
+
+  /** Call it when the log has a new stage. A copy that is removed just after a milestone would escape a slow poll. */
+  wake(): void {
+    const { state } = this.shared.log;
+    const scopeId = state.topics.byName(this.source)?.topicId ?? state.streamByName(this.source)?.streamId ?? 0;
+    for (const request of this.#unfinished) {
+      const status = describeErasure(state, ANY_SETUP, scopeId, request.ids.requestId);
+      if (status !== null && status.milestone !== request.status.milestone) request.wake?.();
+    }
   }
 
   /** Call it once the faults have ended. */
   async awaitGone(): Promise<void> {
     const { world } = this.stage;
     const endMs = world.nowMs + GONE_MS_MAX;
-    while (this.#unfinished.size > 0) {
-      const describe = (): string => JSON.stringify([...this.#unfinished.keys()].map((erasure) => this.#statuses.get(erasure))[0]);
-      world.check(world.nowMs < endMs, () => `an erasure of ${this.source} is stuck, though all faults have ended: ${describe()}`);
-      await this.sleep(POLL_MS);
-      await this.#poll();
+    this.#followAll();
+    for (const request of this.#unfinished) {
+      while (this.#unfinished.has(request)) {
+        const describe = (): string => JSON.stringify(request.status);
+        world.check(world.nowMs < endMs, () => `an erasure of ${this.source} is stuck, though all faults have ended: ${describe()}`);
+        await this.sleep(POLL_MS);
+      }
     }
   }
 
-  /** Without faults, the first stages of an erasure take less time than a client's pause. */
-  async #disturb(): Promise<void> {
-    for (let count = 0; count < CHANGES_PER_REQUEST && !this.stage.isOver; count++) {
-      await this.operator.changeOneJob();
-      await this.sleep(this.prng.magnitude(1, 500));
-    }
+  #followAll(): void {
+    for (const request of this.#unfinished) if (request.wake === null) this.stage.world.spawn(this.#follow(request));
   }
 
-  async #poll(): Promise<void> {
-    for (const [erasure, accepted] of this.#unfinished) {
-      const { source } = this;
-      const response = await this.askAnyNode("erasure status", source, ({ erasures }) => erasures.status(source, accepted.requestId));
-      if (response.kind !== "value") continue;
-      this.#statuses.set(erasure, response.value);
-      const milestone = milestoneOf(accepted, response.value);
-      if (milestone !== "started") await this.#reach(erasure, milestone);
+  async #follow(request: AcceptedRequest): Promise<void> {
+    const { source } = this;
+    const { erasure, ids } = request;
+    for (;;) {
+      const { promise: woken, resolve } = Promise.withResolvers<void>();
+      request.wake = resolve;
+      const response = await this.askAnyNode("erasure status", source, ({ erasures }) => erasures.status(source, ids.requestId));
+      if (response.kind === "value") {
+        request.status = response.value;
+        await this.#reach(erasure, milestoneOf(ids, response.value));
+      }
+      if (erasure.goneMs !== null) break;
+      await Promise.race([woken, this.sleep(POLL_MS)]);
     }
+    this.#unfinished.delete(request);
   }
 
-  async #reach(erasure: JobErasure, milestone: "unreadable" | "gone"): Promise<void> {
+  async #reach(erasure: JobErasure, milestone: ErasureMilestone): Promise<void> {
     const { world } = this.stage;
     const { model, checker } = this.shared;
-    if (milestone === "unreadable" && erasure.unreadableMs !== null) return;
+    const isFirst = erasure.unreadableMs === null;
+    if (milestone === "started" || (milestone === "unreadable" && !isFirst)) return;
     world.trace.note(`the erasure of ${[...erasure.keys]} from ${this.source} is ${milestone}`);
     world.trace.count(`erasure ${milestone}${world.faultsOn ? " under faults" : ""}`);
     erasure.unreadableMs ??= world.nowMs;
     if (milestone === "gone") {
       erasure.goneMs = world.nowMs;
-      this.#unfinished.delete(erasure);
       checker.checkStores();
     }
-    await this.viewer.viewInEveryWay(model.jobs.filter((job) => covers(erasure, job)));
+    if (isFirst) await this.viewer.viewInEveryWay(model.jobs.filter((job) => covers(erasure, job)));
   }
 }
 
