@@ -88,7 +88,7 @@ async function findDelayedFamily(parent: DelayedJob, options: CallOptions): Prom
   const family = [parent];
   const openRefs = new Set<string>();
   for (const step of await parent.job.steps({ calls: true, ...options })) {
-    if (step.type !== "call") continue;
+    if (step.type !== "call" || step.valueOmitted) continue;
     for (const ref of step.value.refs) {
       const child = await findOriginal(parent.job, step.value.queue, ref, options);
       if (child.status.state === "done" || child.status.state === "dead") continue;

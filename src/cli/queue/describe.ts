@@ -25,6 +25,7 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
     'Once a job has succeeded or an attempt has failed, a third line has the totals, as in "succeeded=950 failed=12". ' +
       'If jobs have taken others as messages, it ends in their number, as in "taken=40".',
     "If keys are paused, a note on stderr names the first few. pico queue keys lists them.",
+    "If the queue has kept finished jobs, a note on stderr says how far back they reach.",
   ],
   operands: [QUEUE_OPERAND],
   flags: [defineCallFlag("--json", null, "print everything as one JSON object", null)],
@@ -49,6 +50,9 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
         printNote(call.self, `${waiting}; redrive, rerun or discard the parents`);
       }
       if (status.pausedKeyCount) printNote(call.self, describePausedKeys(status));
+      if (status.keptSinceMs !== undefined) {
+        printNote(call.self, `the kept jobs reach back to ${new Date(status.keptSinceMs).toISOString()}`);
+      }
       if (status.estimated === true) printNote(call.self, "the counts are estimates, because the node is short of memory");
       if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);
       const { deduplicationMs = 0, deduplicationKeptMs = deduplicationMs, forgottenIds = 0 } = status;

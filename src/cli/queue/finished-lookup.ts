@@ -11,7 +11,11 @@ import type { OpenQueue } from "./open-queue.ts";
 /** The queue and its finished jobs may be on nodes whose clocks differ. */
 const CLOCK_SKEW_MS = 60_000;
 
-/** Returns null if the queue keeps no finished jobs, or cannot be described. */
+export function isKept({ state, message }: JobStatus): boolean {
+  return state === "done" && message !== null;
+}
+
+/** Returns null if the queue has no stream of finished jobs, or cannot be described. */
 export async function finishedStreamOf({ queue }: OpenQueue): Promise<string | null> {
   try {
     return (await queue.describe()).finishedJobs ?? null;
@@ -26,15 +30,19 @@ export async function lookUpFinishedJob(self: ProgramProcess, open: OpenQueue, s
   if (status.state !== "done" || status.lost === true) return null;
   const stream = await finishedStreamOf(open);
   if (stream === null) return null;
+  // A kept job needs no record in the stream.
+  const note = (text: string): void => {
+    if (!isKept(status)) printNote(self, text);
+  };
   try {
     const latest = await findLatest(self, open, stream, status);
     // The record of a dead letter that was discarded is that of its death.
     if (latest !== null) return { ...latest, outcome: status.outcome ?? latest.outcome, endedAtMs: status.endedAtMs ?? latest.endedAtMs };
     const reasons = "which may have ended just now, or before that stream's oldest record, or while the queue is stalled";
-    printNote(self, `${stream} has no record of the job, ${reasons}`);
+    note(`${stream} has no record of the job, ${reasons}`);
   } catch (error) {
     if (!isStreamError(error)) throw error;
-    printNote(self, `cannot search ${stream} for the job's body, result and steps: ${describeError(error)}`);
+    note(`cannot search ${stream} for the job's body, result and steps: ${describeError(error)}`);
   }
   return null;
 }

@@ -195,7 +195,9 @@ async function describeJob(job: PicoJob, call: CommandCall, open: OpenQueue): Pr
   const status = await job.describe();
   const finished = await lookUpFinishedJob(call.self, open, status);
   await (finished === null ? printJobs(call, [status]) : printFinishedJob(call, finished, status));
-  const { failedStep } = finished ?? status;
+  const { failedStep, bodyOmitted } = finished ?? status;
+  if (bodyOmitted && !call.values.isOn("--json"))
+    printNote(call.self, "the job's body was not kept, as happens to a payload or a large body");
   if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");
   if (status.replacedBy !== undefined) printNote(call.self, `the job has been rerun, and goes on as ${status.replacedBy}`);
   const { takenBy } = finished ?? status;

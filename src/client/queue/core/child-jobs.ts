@@ -39,6 +39,8 @@ export type JobCallStep = {
   readonly name: string;
   /** When it was stored, in milliseconds since 1970. */
   readonly atMs: number;
+  /** Present instead of `value` if the job is kept, and there was no room for that value. Test it if the job may have ended. */
+  readonly valueOmitted?: true;
 } & (
   | {
       readonly type: "call";

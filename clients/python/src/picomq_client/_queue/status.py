@@ -88,6 +88,8 @@ class QueueStatus:
     paused_keys: tuple[PausedKey, ...] = dataclasses.field(default=(), compare=False)
     #: Those of the ready jobs that wait because their parent or an earlier ancestor is dead.
     children_of_dead_parents: int = dataclasses.field(default=0, compare=False)
+    #: About when the oldest kept job has ended, in seconds since 1970. None if the queue has no kept jobs.
+    kept_since: float | None = dataclasses.field(default=None, compare=False)
 
 
 def read_status(response: Response) -> QueueStatus:
@@ -114,6 +116,7 @@ def read_status(response: Response) -> QueueStatus:
         paused_key_count=status.get("pausedKeyCount", 0),
         paused_keys=tuple(read_paused_key(item) for item in status.get("pausedKeys", [])),
         children_of_dead_parents=status.get("childrenOfDeadParents", 0),
+        kept_since=optional_seconds(status.get("keptSinceMs")),
     )
 
 

@@ -140,8 +140,9 @@ def _given_name_of(wait: Wait) -> str:
 
 
 def _find(job: JobHandle) -> _Found:
-    document = job._find_latest()
-    return _Found(job, document, read_job_status(document))
+    # Only the reference leads to a job that has ended, and has given up its id.
+    document = _relative(job, job._queue, job.ref)._find_latest()
+    return _Found(job, document, read_job_status(job._transport, document))
 
 
 def _relative(job: JobHandle, queue: str, ref: str) -> JobHandle:
@@ -156,7 +157,7 @@ def _find_delayed_family(parent: _Found) -> list[_Found] | None:
         return [parent]
     family = [parent]
     open_refs = set()
-    calls = [step.value for step in parent.job.steps(calls=True) if step.type == "call"]
+    calls = [step.value for step in parent.job.steps(calls=True) if step.type == "call" and not step.value_omitted]
     for queue, ref in [(call["queue"], ref) for call in calls for ref in call["refs"]]:
         child = _find_original(parent.job, queue, ref)
         if child.status.state in ("done", "dead"):
