@@ -40,3 +40,9 @@ def test_a_result_by_id_waits_for_the_new_job(queue, ref):
         queue.job(id="order-7").result(0)
     queue.work(lambda job: "paid again", until_empty=True)
     assert queue.job(id="order-7").result() == "paid again"
+
+
+def test_a_search_finds_the_kept_jobs_without_a_stream(queue, ref):
+    [job] = queue.finished_jobs(where=".order = 7")
+    assert (job.ref, job.id, job.outcome, job.result, job.message.json()) == (ref, "order-7", "succeeded", "paid 12", {"order": 7})
+    assert list(queue.finished_jobs(key="bert")) == []

@@ -43,7 +43,8 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     description: [
       "On a terminal it prints a table, with the start of each body and the first line of each error. What follows is for a pipe or a file.",
       COLUMNS,
-      "A job must match all filters. With --state done, they and --since search the stream of the queue's --finished-jobs, oldest first.",
+      "A job must match all filters. With --state done, they and --since search the stream of the queue's --finished-jobs, oldest first. " +
+        "Without that stream, they search the kept jobs: those with an id, steps or an output that have ended within --keep-finished.",
     ],
     operands: [QUEUE_OPERAND],
     flags: [
@@ -122,8 +123,7 @@ function listJobs(call: CommandCall): Promise<number> {
       else for (const job of jobs) await table.addJob(job);
     };
     const count = await printPages(limit, open.queue.jobPages(options), print).finally(() => table?.end());
-    const stream = state === "done" ? await finishedStreamOf(open) : null;
-    if (stream !== null) printNote(self, `these are only the latest ends; add --since 1h or a filter to list whole jobs from ${stream}`);
+    if (state === "done") await noteWholeJobs(call, open);
     if (filters === null || count > 0) return;
     const note =
       state === null
@@ -131,6 +131,13 @@ function listJobs(call: CommandCall): Promise<number> {
         : `no ${state} job matches; leave out --state to look in the other states, or use --state done for the finished jobs`;
     noteNoMatch(self, filters, note);
   });
+}
+
+async function noteWholeJobs({ self }: CommandCall, { queue }: OpenQueue): Promise<void> {
+  const status = await unlessFailed(queue.describe());
+  if (status === null || (!status.finishedJobs && status.keptSinceMs === undefined)) return;
+  const jobs = status.finishedJobs ? `whole jobs from ${status.finishedJobs}` : "the kept jobs with their bodies";
+  printNote(self, `these are only the latest ends; add --since 1h or a filter to list ${jobs}`);
 }
 
 /** Returns the number of jobs that it has printed. */

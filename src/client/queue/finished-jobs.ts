@@ -1,4 +1,4 @@
-/** The jobs in the stream of a queue's setting `finishedJobs`. */
+/** The jobs in the stream of a queue's setting `finishedJobs`, or else its kept jobs. */
 import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import type { FinishedOutcome } from "../../wire/jobs.ts";
 import { toUnixMs } from "../core/arguments/numbers.ts";
@@ -10,7 +10,7 @@ import type { JobListOptions } from "./job-lists.ts";
 
 /** The options of `PicoQueue.finishedJobs`. */
 export interface FinishedJobOptions extends JobListOptions {
-  /** Only jobs that have ended from this time on. A number is in milliseconds since 1970. Without it, the whole stream is searched. */
+  /** Only jobs that have ended from this time on. A number is in milliseconds since 1970. Without it, all are searched. */
   readonly since?: Date | number;
 }
 

@@ -191,7 +191,7 @@ test("the stream of finished jobs is shown only while it is set", async () => {
 });
 
 test("steps and job print the summary of a finished job, and steps prints nothing without one", async () => {
-  await start("create summed --finished-jobs /summed/finished");
+  await start("create summed --finished-jobs /summed/finished --keep-finished 0");
   const queue = client.queue("summed");
   const ref = await queue.send("parent");
   let child = "";

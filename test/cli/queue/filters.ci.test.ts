@@ -84,6 +84,7 @@ test("the lists take each filter, and say what they have skipped and where else 
   });
   expect(JSON.parse((await pico("dead listed --where .shop=8 --json")).output).ref).toBe(refs[1]);
   expect((await pico("jobs listed --text shop=8")).errors).toMatch(/add --state done.*use --where '?.shop=8/s);
+  await pico("set listed --keep-finished 0");
   expect(await pico("jobs listed --state done --id first")).toMatchObject({
     exitCode: 1,
     errors: expect.stringContaining("pico queue set listed --finished-jobs /listed/finished"),
@@ -450,7 +451,7 @@ test("a finished job is found by its error, its SQS MessageId, or only a time", 
 });
 
 test("job prints the latest record of a finished job, or what the queue knows if it cannot read that", async () => {
-  const queue = await create("recalled", { finishedJobs: "/recalled-ends", historyMax: 1 });
+  const queue = await create("recalled", { finishedJobs: "/recalled-ends", historyMax: 1, keepFinishedMs: 0 });
   const [forgotten, recent, discarded] = await Promise.all([1, 2, 3].map((shop) => queue.send({ shop }, { output: true })));
   await rejectAll(queue);
   await untilEnds("/recalled-ends", 3);

@@ -37,7 +37,7 @@ test.each(["order-7", "inv-2030-01-31", "shop-12-7-1798677346061"])("each comman
 
 test("a cancel frees the id, which only the stream of finished jobs still knows", async () => {
   const queue = client.queue("kept");
-  await queue.create({ finishedJobs: "/kept/finished" });
+  await queue.create({ finishedJobs: "/kept/finished", keepFinishedMs: 0 });
   const ref = await queue.send(7, { id: "order-7" });
   expect((await pico("cancel kept order-7")).errors).toBe("cancelled=true\n");
   const missing = expect.stringContaining('no job has the id "order-7"');
@@ -52,7 +52,7 @@ test("a cancel frees the id, which only the stream of finished jobs still knows"
 test("text in the form of a reference is searched as the id of a finished job, before it is refused as another queue's", async () => {
   const id = "shop-12-7-1798677346061";
   const queue = client.queue("shops");
-  await queue.create({ finishedJobs: "/shops/finished" });
+  await queue.create({ finishedJobs: "/shops/finished", keepFinishedMs: 0 });
   const ref = await queue.send(7, { id });
   expect((await pico(`cancel shops ${id}`)).errors).toBe("cancelled=true\n");
   await eventually("its end is appended", async () => (await pico(`job shops ${id}`)).output.startsWith(`${ref}\tdone`));

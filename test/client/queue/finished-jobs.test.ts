@@ -38,7 +38,7 @@ test("a search finds this queue's jobs as they were sent, with their outcomes an
 
 test("a search that cannot work names the remedy", async () => {
   const queue = client.queue("plain");
-  await queue.create();
+  await queue.create({ keepFinishedMs: 0 });
   await expect(queue.finishedJobs({ id: "a" }).next()).rejects.toThrow("pico queue set plain --finished-jobs /plain/finished");
   await expect(queue.jobs({ state: "done", id: "a" }).next()).rejects.toThrow("finishedJobs()");
   await expect(queue.finishedJobs({ id: undefined }).next()).rejects.toThrow("the filter id is undefined");

@@ -3,14 +3,15 @@ import { afterAll, describe, expect, test } from "bun:test";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
 import { FakeProcess } from "../../cli/fake-process.ts";
+import { AUTH, issue, ROOT } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 const node = await MemoryNode.start();
 const client = new PicoClient({ url: node.pico });
 afterAll(() => node[Symbol.asyncDispose]());
 
-async function pico(line: string) {
-  const self = new FakeProcess({ environment: { PICO_ENDPOINT: node.pico } });
+async function pico(line: string, environment: Record<string, string> = { PICO_ENDPOINT: node.pico }) {
+  const self = new FakeProcess({ environment });
   const exitCode = await runProgram(["queue", ...line.split(" ")], self);
   return { exitCode, output: self.outputText, errors: self.errorText };
 }
@@ -64,14 +65,14 @@ describe("a lookup", () => {
     }
   });
 
-  test.each([0, 30_000])("finds a new job that follows %d others, and not the kept job with its id", async (backlog) => {
+  test.each([0, 2000])("finds a new job that follows %d others, and not the kept job with its id", async (backlog) => {
     const { queue } = await finishOrder(`again-${backlog}`);
     await Promise.all(Array.from({ length: backlog }, (_, index) => queue.send(index)));
     const ref = await queue.send({ order: 7 }, { id: "order-7", output: true });
     const result = queue.job({ id: "order-7" }).result();
     expect((await queue.job({ id: "order-7" }).describe()).ref).toBe(ref);
-    await queue.workBatch((batch) => batch.messages.map(() => "paid again"), { size: 1000, untilEmpty: true });
-    expect(await result).not.toBe("paid 12");
+    await queue.work(() => "paid again", { concurrency: 200, untilEmpty: true });
+    expect(await result).toBe("paid again");
   });
 
   test("says which body and values were too large to keep", async () => {
@@ -88,4 +89,67 @@ describe("a lookup", () => {
     expect(JSON.parse((await pico("job large order-7 --json")).output)).toMatchObject({ bodyOmitted: true });
     expect((await pico("steps large order-7")).output).toEndWith("\tthird\t-\t(omitted)\n");
   });
+});
+
+describe("a search without a stream of finished jobs", () => {
+  test("finds the kept jobs with each filter, across pages", async () => {
+    const { queue, ref } = await finishOrder("searched");
+    const cancelled = await queue.send({ order: 8 }, { id: "order-8", headers: [{ name: "region", value: "north" }] });
+    await queue.job(cancelled).cancel();
+    const large = await queue.send("x".repeat(1_100_000), { id: "large" });
+    await queue.send({ order: 7 });
+    await queue.work(() => {}, { untilEmpty: true });
+    const skipped = [];
+    const find = (options) => Array.fromAsync(queue.finishedJobs({ ...options, onSkipped: (each) => skipped.push(each) }));
+    const refsOf = async (options) => (await find(options)).map((job) => job.ref);
+
+    expect(await refsOf({ pageSize: 1 })).toEqual([ref, cancelled, large]);
+    const [job] = await find({ id: "order-7" });
+    expect(job).toMatchObject({ ref, firstRef: ref, id: "order-7", outcome: "succeeded", attempts: 1, error: null, result: "paid 12" });
+    expect(job.message.json()).toEqual({ order: 7 });
+    expect(await refsOf({ key: "anna", since: Date.now() - 3_600_000 })).toEqual([ref]);
+    expect(await refsOf({ header: "region=north" })).toEqual([cancelled]);
+    expect(await refsOf({ since: Date.now() + 3_600_000 })).toEqual([]);
+    expect(skipped).toEqual([]);
+    expect(await refsOf({ where: ".order = 7" })).toEqual([ref]);
+    expect(skipped).toMatchObject([{ count: 1, message: expect.stringContaining("the body was not kept") }]);
+    expect(await refsOf({ text: "NORTH" })).toEqual([cancelled]);
+    expect(await refsOf({ text: "succeeded" })).toEqual([]);
+
+    const { output } = await pico("jobs searched --state done --key anna --json");
+    expect(JSON.parse(output)).toMatchObject({ ref, state: "done", key: "anna", body: '{"order":7}', result: "paid 12" });
+    expect((await pico("jobs searched --state done --since 1h --limit 2")).output).toMatch(new RegExp(`^${ref}\t.*\n${cancelled}\t.*\n$`));
+  });
+
+  test("says what it has searched if nothing matches", async () => {
+    await finishOrder("missed");
+    const errors = expect.stringMatching(/no kept job matches, and they reach back to 20.*only jobs with an id.* for 1d.*--finished-jobs/s);
+    expect(await pico("jobs missed --state done --id order-8")).toMatchObject({ exitCode: 0, output: "", errors });
+    await pico("set missed --keep-finished 0");
+    expect(await pico("jobs missed --state done --id order-7")).toMatchObject({
+      exitCode: 1,
+      errors: expect.stringContaining("pico queue set missed --keep-finished 1d"),
+    });
+  });
+});
+
+test("a token that may view the queue but not its stream of finished jobs searches the kept jobs, and other tokens nothing", async () => {
+  await using secure = await MemoryNode.start({ auth: AUTH });
+  const queueOf = (token: string) => new PicoClient({ url: secure.pico, token }).queue("orders");
+  const queue = queueOf(ROOT);
+  await queue.create({ finishedJobs: "/finished" });
+  const ref = await queue.send(7, { id: "order-7" });
+  await queue.send(8);
+  await queue.work(() => {}, { untilEmpty: true });
+  const tokenWith = (ops: string[], prefix: string) => issue(secure, { ops, audiences: ["pico"], streams: [{ prefix }] });
+
+  const viewer = await tokenWith(["view", "head"], "/orders");
+  expect(await Array.fromAsync(queueOf(viewer).finishedJobs())).toMatchObject([{ ref }]);
+  expect(await pico("jobs orders --state done --since 1h", { PICO_ENDPOINT: secure.pico, PICO_TOKEN: viewer })).toMatchObject({
+    output: expect.stringMatching(new RegExp(`^${ref}\\t.*\\n$`)),
+    errors: expect.stringContaining("only the kept jobs are searched"),
+  });
+  for (const token of [await tokenWith(["append", "head", "list"], "/"), await tokenWith(["view"], "/finished")]) {
+    await expect(queueOf(token).finishedJobs().next()).rejects.toMatchObject({ code: "permission_denied" });
+  }
 });

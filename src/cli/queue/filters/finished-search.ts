@@ -1,18 +1,27 @@
-/** Searches the stream of a queue's finished jobs. */
+/** Searches the stream of a queue's finished jobs, or else its kept jobs. */
+import { isStreamError } from "../../../client/core/errors/stream-error.ts";
 import { pathOf, withQuery } from "../../../client/core/stream/stream-path.ts";
+import { readDocument } from "../../../client/group/documents.ts";
 import { Transport } from "../../../client/http/transport.ts";
 import { picoError } from "../../../client/pico/errors.ts";
 import { readJsonRecord } from "../../../client/pico/records.ts";
-import { withFilters } from "../../../client/queue/job-lists.ts";
-import type { PicoQueue } from "../../../client/queue/queue.ts";
+import { QueueRoutes, type QueueStatus } from "../../../client/queue/core/routes.ts";
+import { fetchPages, withFilters } from "../../../client/queue/job-lists.ts";
+import { utf8Decoder } from "../../../lib/bytes.ts";
+import { elementsOf, membersOf } from "../../../lib/encoding/json-text.ts";
+import type { JsonObject } from "../../../lib/encoding/json-value.ts";
+import { shellQuote } from "../../../lib/shell-quote.ts";
 import { compileFinishedFilter, keepsNoFinishedJobs } from "../../../services/queues/finished/finished-filter.ts";
 import { readFinishedJob, type FinishedJob as StoredFinishedJob } from "../../../services/queues/finished/finished-job.ts";
 import { refPrefixOf } from "../../../wire/jobs.ts";
+import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import { type ClientSettings, toClientOptions } from "../../connection/client-flags.ts";
 import { printNote } from "../../framework/print-note.ts";
 import type { ProgramProcess } from "../../framework/program-process.ts";
+import { formatDuration } from "../../framework/quantities.ts";
 import { fetchSearchPage } from "../../streams/print-matches.ts";
-import { type GivenFilters, noteNoMatch } from "./filter-flags.ts";
+import type { OpenQueue } from "../open-queue.ts";
+import { type GivenFilters, noteNoMatch, noteSkipped } from "./filter-flags.ts";
 
 export interface FinishedJob extends StoredFinishedJob {
   readonly isFromTopic: boolean;
@@ -24,27 +33,92 @@ interface StreamSearch extends Omit<GivenFilters, "id"> {
   readonly sinceMs: number | undefined;
 }
 
+interface QueueSearch extends OpenQueue {
+  readonly status: QueueStatus;
+  readonly filters: GivenFilters;
+  readonly sinceMs: number | undefined;
+}
+
 /** Yields the matches, oldest first in each partition, and says on stderr what it may have missed. */
 export async function* findFinishedJobs(
   self: ProgramProcess,
-  { settings, queue }: { readonly settings: ClientSettings; readonly queue: PicoQueue },
+  open: OpenQueue,
   filters: GivenFilters,
   sinceMs: number | undefined,
 ): AsyncGenerator<FinishedJob> {
-  const { finishedJobs, source, stalled, lost, refPrefix = refPrefixOf(queue.name) } = await queue.describe();
-  const { terms, isMatch } = compileFinishedFilter(refPrefix, { header: [], where: [], ...filters });
-  if (!finishedJobs) throw keepsNoFinishedJobs(queue.name, source);
+  const status = await open.queue.describe();
+  const { finishedJobs, keepFinishedMs, source, stalled, lost } = status;
+  if (!finishedJobs && !keepFinishedMs) throw keepsNoFinishedJobs(open.queue.name, source);
   if (stalled) printNote(self, `the latest jobs may be missing, because the queue is stalled: ${stalled}`);
+  const search = { ...open, status, filters, sinceMs };
+  let hasMatch: boolean;
+  try {
+    hasMatch = yield* finishedJobs ? findInStream(self, search, finishedJobs) : findKept(self, search);
+  } catch (error) {
+    if (!finishedJobs || !keepFinishedMs || !isStreamError(error, "permission_denied")) throw error;
+    printNote(self, `the token may not view ${finishedJobs}, so only the kept jobs are searched`);
+    hasMatch = yield* findKept(self, search);
+  }
+  if (hasMatch || lost === 0) return;
+  printNote(self, `the queue has lost ${lost} of its jobs to retention, a trim or a delete, and no filter can find those`);
+}
+
+/** Returns whether any job has matched. It reads the stream itself, whose records also have the summaries of steps. */
+async function* findInStream(self: ProgramProcess, search: QueueSearch, stream: string): AsyncGenerator<FinishedJob, boolean> {
+  const { settings, queue, status, filters, sinceMs } = search;
+  const { terms, isMatch } = compileFinishedFilter(status.refPrefix ?? refPrefixOf(queue.name), { header: [], where: [], ...filters });
   const { id: _, ...ofRecord } = filters;
   let hasMatch = false;
-  for await (const job of searchFinishedJobs(self, settings, { ...ofRecord, where: terms.where, stream: finishedJobs, sinceMs })) {
+  for await (const job of searchFinishedJobs(self, settings, { ...ofRecord, where: terms.where, stream, sinceMs })) {
     if (!isMatch(job)) continue;
     hasMatch = true;
     yield job;
   }
-  if (hasMatch) return;
-  noteNoMatch(self, filters, `no job in ${finishedJobs} matches; leave out --state to look among the unfinished jobs`);
-  if (lost > 0) printNote(self, `the queue has lost ${lost} of its jobs to retention, a trim or a delete, and no filter can find those`);
+  if (!hasMatch) noteNoMatch(self, filters, `no job in ${stream} matches; leave out --state to look among the unfinished jobs`);
+  return hasMatch;
+}
+
+/** Returns whether any job has matched. */
+async function* findKept(self: ProgramProcess, search: QueueSearch): AsyncGenerator<FinishedJob, boolean> {
+  const { settings, queue, filters, sinceMs } = search;
+  const routes = new QueueRoutes(new Transport(toClientOptions(settings), picoError), queue.name);
+  const get = async (route: string): Promise<JsonObject> => {
+    // Each job stays text, so that the numbers in its result keep their digits.
+    const body = await routes.repeatAsText("GET", route, undefined);
+    const texts = elementsOf(membersOf(utf8Decoder.decode(body)).get("messages") ?? "[]");
+    return { ...readDocument(body), messages: texts.map((json) => ({ json })) };
+  };
+  const options = { ...filters, pageSize: QUEUE_RECEIVE_MAX, onSkipped: noteSkipped(self) };
+  let hasMatch = false;
+  for await (const items of fetchPages(get, withQuery("/finished", { since: sinceMs }), "done", options)) {
+    hasMatch ||= items.length > 0;
+    yield* items.map(({ json }) => readKeptJob(String(json)));
+  }
+  // The search has stored the latest ends, so the kept jobs may have begun only now.
+  if (!hasMatch) noteNoKeptMatch(self, filters, queue.name, await queue.describe());
+  return hasMatch;
+}
+
+function readKeptJob(json: string): FinishedJob {
+  const item = JSON.parse(json);
+  const record = readJsonRecord(item);
+  return {
+    ...item,
+    startedAtMs: item.startedAt,
+    endedAtMs: item.endedAt,
+    record: { ...record, offset: record.seq },
+    resultJson: membersOf(json).get("result"),
+    isFromTopic: false,
+  };
+}
+
+function noteNoKeptMatch(self: ProgramProcess, filters: GivenFilters, queue: string, status: QueueStatus): void {
+  const { keptSinceMs, keepFinishedMs, finishedJobs, source } = status;
+  const reach = keptSinceMs === undefined ? "the queue has none" : `they reach back to ${new Date(keptSinceMs).toISOString()}`;
+  noteNoMatch(self, filters, `no kept job matches, and ${reach}; leave out --state to look among the unfinished jobs and dead letters`);
+  const rule = `only jobs with an id, steps or an output are kept, for ${formatDuration(keepFinishedMs)}`;
+  const command = `pico queue set ${shellQuote(queue)} --finished-jobs ${shellQuote(`${source}/finished`)}`;
+  printNote(self, finishedJobs ? rule : `${rule}; to record all jobs from now on, run ${command}`);
 }
 
 export async function* searchFinishedJobs(

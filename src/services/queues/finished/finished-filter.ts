@@ -36,11 +36,13 @@ export function compileFinishedFilter(refPrefix: string, filters: JobFilterTerms
   };
 }
 
-/** The error for a queue without the setting `finishedJobs`. */
+/** The error for a queue with neither kept jobs nor the setting `finishedJobs`. */
 export function keepsNoFinishedJobs(queue: string, source: string): PicoError {
-  const command = `pico queue set ${shellQuote(queue)} --finished-jobs ${shellQuote(`${source}/finished`)}`;
+  const command = `pico queue set ${shellQuote(queue)}`;
+  const keepSome = `to keep those with an id, steps or an output from now on, run ${command} --keep-finished 1d`;
+  const keepAll = `to record all, run ${command} --finished-jobs ${shellQuote(`${source}/finished`)}`;
   const problem = `queue ${JSON.stringify(queue)} does not keep its finished jobs, so they cannot be filtered`;
-  return new PicoError("not_found", `${problem}; to keep them from now on, run ${command}`);
+  return new PicoError("not_found", `${problem}; ${keepSome}; ${keepAll}`);
 }
 
 function rejectDroppedHeaders(terms: readonly string[]): void {

@@ -67,7 +67,11 @@ class FinishedJobMethods(QueueBase, Generic[Body]):
     ) -> Listing[FinishedJob[Body]]:
         """Searches the stream of the setting `finished_jobs`, oldest first. Use the result with `for`, or with `async for`.
 
-        It takes the same filters as `jobs`. It raises `PicoError` with the code `not_found` if the queue lacks that setting.
+        If the queue has no such stream, or the token may not view it, it searches the kept jobs. Those are only the jobs with an id, steps
+        or an output that have succeeded, were cancelled or were taken as messages, back to `kept_since` in the queue's description.
+
+        It takes the same filters as `jobs`. It raises `PicoError` with the code `not_found` if the queue lacks that setting, and its
+        `keep_finished` is 0.
 
         Args:
             since: Only jobs that have ended from this time on, which must have a time zone.

@@ -1,4 +1,4 @@
-/** `GET /_sys/queues/{queue}/finished`: searches the stream of a queue's finished jobs, with the filters of its other lists. */
+/** `GET /_sys/queues/{queue}/finished`: searches a queue's stream of finished jobs or its kept jobs, with the filters of its other lists. */
 
 import { Type as t } from "@sinclair/typebox";
 import { requireViewOfConsumers } from "../../../../services/auth/grant.ts";
@@ -12,10 +12,12 @@ import { Priority, Ref } from "../../../../wire/schemas/queues.ts";
 import { recordFields } from "../../../../wire/schemas/records.ts";
 import { encodeBoundedJsonRecord } from "../../codec/pico-json-batch.ts";
 import { parseTimeParameter } from "../../pipeline/relative-position.ts";
+import type { Call } from "../framework/call.ts";
 import { routeOf } from "../framework/route.ts";
 import { Omission } from "../framework/search-filters.ts";
+import { type FinishedPage, type FinishedSearch, searchKeptJobs } from "./kept-search.ts";
 import { filterTermsOf, JOB_FILTERS } from "./list-filters.ts";
-import { FAMILY, OF_QUEUE, queuesOf, REF, respondWithItems } from "./queues.ts";
+import { FAMILY, jobsOf, OF_QUEUE, queuesOf, REF, respondWithItems } from "./queues.ts";
 
 const FinishedJobDocument = t.Object(
   {
@@ -34,7 +36,9 @@ const FinishedJobDocument = t.Object(
     priority: Priority,
     bodyOmitted: t.Optional(t.Boolean({ description: "The body is null because it was a payload, or could not be kept" })),
     result: t.Optional(t.Unknown({ description: "What the handler returned, if the job has stored that" })),
-    resultOmitted: t.Optional(t.Boolean({ description: "The job had a result that could not be kept" })),
+    resultOmitted: t.Optional(
+      t.Boolean({ description: "The job had a result that could not be kept, or that must be read from its output" }),
+    ),
     ...recordFields,
   },
   { $id: "FinishedJob" },
@@ -48,6 +52,7 @@ export const searchFinished = routeOf(FAMILY)({
   summary: "Search finished jobs",
   description:
     "Returns one page of the jobs in the stream of the setting `finishedJobs` that match all filters, oldest first in each partition. " +
+    "If the queue has no such stream, or the token may not view it, the kept jobs are searched instead. " +
     "A page may be short or empty and still have a `next`.",
   query: {
     since: { description: "Only jobs that have ended from this time on, in RFC 3339 or in Unix milliseconds.", schema: t.String() },
@@ -64,40 +69,56 @@ export const searchFinished = routeOf(FAMILY)({
           messages: t.Array(FinishedJobDocument),
           next: t.Optional(t.String()),
           omissions: t.Array(Omission, { description: "Why jobs were skipped, since the first page" }),
+          searched: OneOf(["stream", "kept"], "`kept` has only jobs with an id, steps or an output, back to the queue's `keptSinceMs`"),
         },
         { $id: "FinishedJobList" },
       ),
       example: {
         messages: [{ ref: REF, outcome: "succeeded", attempts: 1, endedAt: 1798677349609, seq: 0, timestamp: 1798677349500, body: "7" }],
         omissions: [],
+        searched: "stream",
       },
     },
   },
   async handle(call) {
-    const { context, exchange, params } = call;
-    const { grant } = exchange;
+    const { queue } = call.params;
+    const { grant } = call.exchange;
     const { since, limit = 100, cursor } = call.query();
     const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
-    const filter = compileFinishedFilter(refPrefixOf(params.queue), filterTermsOf(call) ?? { header: [], where: [] });
+    const search = { terms: filterTermsOf(call) ?? { header: [], where: [] }, sinceMs, limit, cursor };
+    const respond = ({ jobs, next, omissions }: FinishedPage, searched: "stream" | "kept"): Response =>
+      respondWithItems(call, jobs.map(encodeFinishedJob), { next: next ?? undefined, omissions, searched });
 
-    const { source, finishedJobs } = (await queuesOf(call).info(params.queue)).settings;
-    if (!finishedJobs) throw keepsNoFinishedJobs(grant?.relative(params.queue) ?? params.queue, grant?.relative(source) ?? source);
-    grant?.require("view", finishedJobs);
-
-    const request = {
-      terms: { ...filter.terms, isOfJobs: true },
-      segmentId: undefined,
-      sinceMs,
-      untilMs: null,
-      matchesMax: limit,
-      cursor,
-      hidesErrors: hidesEndedJobErrors(grant, finishedJobs),
-    };
-    const { matches, progress } = await context.search.find(finishedJobs, request, grant?.account, exchange.request.signal);
-    const jobs = matches.map(({ record }) => readFinishedJob(record)).filter(filter.isMatch);
-    return respondWithItems(call, jobs.map(encodeFinishedJob), { next: progress.next ?? undefined, omissions: progress.omissions });
+    const { source, finishedJobs, keepFinishedMs } = (await queuesOf(call).info(queue)).settings;
+    const mayViewStream = finishedJobs && (grant?.allows("view", finishedJobs) ?? true);
+    if (!mayViewStream && keepFinishedMs > 0) return respond(await searchKeptJobs(call, queue, jobsOf(call), search), "kept");
+    if (!finishedJobs) throw keepsNoFinishedJobs(grant?.relative(queue) ?? queue, grant?.relative(source) ?? source);
+    return respond(await searchStream(call, queue, finishedJobs, search), "stream");
   },
 });
+
+async function searchStream(
+  { context, exchange }: Pick<Call<unknown>, "context" | "exchange">,
+  queue: string,
+  stream: string,
+  { terms, sinceMs, limit, cursor }: FinishedSearch,
+): Promise<FinishedPage> {
+  const { grant } = exchange;
+  const filter = compileFinishedFilter(refPrefixOf(queue), terms);
+  grant?.require("view", stream);
+  const request = {
+    terms: { ...filter.terms, isOfJobs: true },
+    segmentId: undefined,
+    sinceMs,
+    untilMs: null,
+    matchesMax: limit,
+    cursor,
+    hidesErrors: hidesEndedJobErrors(grant, stream),
+  };
+  const { matches, progress } = await context.search.find(stream, request, grant?.account, exchange.request.signal);
+  const jobs = matches.map(({ record }) => readFinishedJob(record)).filter(filter.isMatch);
+  return { jobs, next: progress.next, omissions: progress.omissions };
+}
 
 function encodeFinishedJob(job: FinishedJob): string {
   const { ref, firstRef, id, outcome, attempts, error, failedStep, duplicateOf, parent, priority, bodyOmitted, resultOmitted } = job;
