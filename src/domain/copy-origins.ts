@@ -71,9 +71,15 @@ export function queueTagOf(queue: string): string {
 
 export function originsOf(record: CopyRecord): CopyOrigins {
   const text = headerTextOf(record, ORIGINS_HEADER);
-  if (text !== null) return parseOrigins(text);
-  const origin = originOfLetter(record) ?? originOfFinishedJob(record);
-  return origin === null ? NO_ORIGINS : { origins: [origin], isComplete: false };
+  const ofLetter = originOfLetter(record);
+  if (text === null) {
+    const origin = ofLetter ?? originOfFinishedJob(record);
+    return origin === null ? NO_ORIGINS : { origins: [origin], isComplete: false };
+  }
+  const listed = parseOrigins(text);
+  if (ofLetter === null || listed.origins.some((origin) => Bun.deepEquals(origin, ofLetter))) return listed;
+  // During an upgrade, a queue on a node of release 0.11.0 passes its job's header on to the dead letter unchanged.
+  return { ...listed, origins: [...listed.origins, ofLetter] };
 }
 
 /** Returns the stored name of the queue, or null if the record is not that of a finished job. */

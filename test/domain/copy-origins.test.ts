@@ -73,6 +73,14 @@ describe("the test for copies of erased records", () => {
     for (const record of [oldLetter("/orders", 10), finished('a "b"', 10), finished("other", 9)]) expect(matcher()(record)).toBe(false);
   });
 
+  test("matches a dead letter to which release 0.11.0 has passed on the origins of its job, without adding its own", () => {
+    const headers = [...copyOf(SENT, "/refunds", 0).headers, ...oldLetter("/orders", 9).headers];
+    const letter = { ...SENT, headers };
+    expect(originsOf(letter).origins.map(({ tag }) => tag)).toEqual(["/refunds", "/orders"].map(sourceTagOf));
+    expect(matcher()(letter)).toBe(true);
+    expect(matcher()(copyOf(letter, "/dead", 0))).toBe(true);
+  });
+
   test("matches what release 0.11.0 has made of a dead letter only if its stream gets no other source's", () => {
     for (const record of [oldLetter("/dead", 0), copyOf(oldLetter("/dead", 0), "/dead/dead", 0)]) {
       expect(matcher()(record)).toBe(false);
