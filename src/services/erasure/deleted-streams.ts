@@ -9,28 +9,19 @@ import { KEPT_STREAM_PREFIX, PRIVATE_STREAM_PREFIX, type StreamEntry } from "../
 import type { ErasedTarget } from "../../metadata/state/erasure-requests.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { streamsOf } from "../cluster/units.ts";
-import { queuesAffectedBy, queuesOf, recordedDeadLettersOf } from "../queues/definitions/directory.ts";
+import { queuesAffectedBy, queuesOf } from "../queues/definitions/directory.ts";
 import { hasOrphans } from "../queues/service/orphaned-steps.ts";
 
-/** Returns the ids of the scope's queues, of their streams of copies, of the queues that read those, and so on. */
-export function holderIdsOf(view: View, scopeId: number): number[] {
-  const holderIds = new Set<number>();
-  const queues = queuesAffectedBy(view, scopeId, { sources: sourcesOf(view, scopeId) });
-  for (const queue of queues) {
-    if (holderIds.has(queue.streamId)) continue;
-    const letters = recordedDeadLettersOf(view, queue);
-    // One segment stands for a topic. A sealed one may be removed without a delete.
-    const letterStreams =
-      letters === null
-        ? []
-        : streamsOf(view, letters)
-            .filter(({ segment }) => !segment?.seal)
-            .slice(-1);
-    const hidden = [KEPT_STREAM_PREFIX, PRIVATE_STREAM_PREFIX].flatMap((prefix) => firstStreamOf(view, prefix, queue.streamId));
-    for (const { streamId } of [queue, ...letterStreams, ...hidden]) holderIds.add(streamId);
-    if (letters !== null) queues.push(...queuesOf(view, letters));
-  }
-  return [...holderIds];
+/** Returns the ids of the scope's queues, of the named streams of copies, of the queues that read those, and of their hidden streams. */
+export function holderIdsOf(view: View, scopeId: number, copyStreams: readonly string[]): number[] {
+  const ownQueues = queuesAffectedBy(view, scopeId, { sources: sourcesOf(view, scopeId) });
+  const queues = [...ownQueues, ...copyStreams.flatMap((name) => queuesOf(view, name))];
+  const hidden = queues.flatMap(({ streamId }) =>
+    [KEPT_STREAM_PREFIX, PRIVATE_STREAM_PREFIX].flatMap((prefix) => firstStreamOf(view, prefix, streamId)),
+  );
+  // One segment stands for a topic. A sealed one may be removed without a delete.
+  const named = copyStreams.flatMap((name) => streamsOf(view, name).findLast(({ segment }) => !segment?.seal) ?? []);
+  return [...new Set([...queues, ...hidden, ...named].map(({ streamId }) => streamId))];
 }
 
 /** Returns the further erasure for the holders that have been deleted since the requests, if there are any. */

@@ -7,7 +7,6 @@ import { CopyFacts } from "../../../src/metadata/commands/copied-sources.ts";
 import { ALL_OFFSETS } from "../../../src/metadata/commands/erasure-commands.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import { runningTargetsOf } from "../../../src/metadata/state/erasure-requests.ts";
-import { queuesOf } from "../../../src/services/queues/definitions/directory.ts";
 import { failure } from "../../support/faulty-store.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, create, entryOf, propose } from "../ownership/node-group.ts";
@@ -165,23 +164,28 @@ test("a queue that is deleted before it has been asked leaves no bytes", async (
   expect(await holdersOf(group, node, "secret")).toEqual([]);
 });
 
-test("a queue's stream of dead letters that is deleted before the queue has been asked leaves no bytes", async () => {
-  using group = newGroup();
-  const node = await group.start(1);
-  await create(node, "/dead");
-  await settled(node.queues.create("s", {}));
-  const options = { deadLetterStream: idOf(node, "/dead") };
-  await propose(node, { type: "set_options", scopeId: queuesOf(node.metadata.view, "/s")[0].streamId, options, retention: {} });
-  await putCopy(node, "/dead", "ann=secret", "/s", 0);
-  await create(node, "/other", [FILLER]);
+test.each(["deadLetters", "finishedJobs"])(
+  "a queue's stream for %s that is deleted before the queue is asked leaves no bytes",
+  async (setting) => {
+    using group = newGroup();
+    const node = await group.start(1);
+    await create(node, "/dead");
+    await settled(node.queues.create("s", { [setting]: "/dead" }));
+  // An object with the queue's own records is rewritten in any case.
   await upload(node);
-  follow(node, () => []);
-  node.eraser.deps.isPostponed = () => node.metadata.view.streamByName("/dead") !== null;
-  await erase(node, "/s", "ann");
-  await settled(node.streams.delete("/dead"));
-  await reach(group, node, "/s", "gone");
-  expect(await holdersOf(group, node, "secret")).toEqual([]);
-});
+    await putCopy(node, "/dead", "ann=secret", "/s", 0);
+    await create(node, "/other", [FILLER]);
+    await upload(node);
+    const { eraseRemains } = node.eraser.deps;
+    node.eraser.deps.eraseRemains = async (scopeId) => (node.metadata.view.streamByName("/dead") === null ? eraseRemains(scopeId) : null);
+    await erase(node, "/s", "ann");
+    // The search of the source also finds the key in the streams that are deleted by then.
+    await group.until("the source is searched", () => statusOf(node, "/s").stage === "readers");
+    await settled(node.streams.delete("/dead"));
+    await reach(group, node, "/s", "gone");
+    expect(await holdersOf(group, node, "secret")).toEqual([]);
+  },
+);
 
 test("listed records go with or without a key, also if the lists need several commands", async () => {
   using group = newGroup();

@@ -29,21 +29,30 @@ export interface PreparationCalls extends CopyStreamCalls {
   readonly storeCopies: OwnerCall<[name: string], null>;
 }
 
-/** Call it before the request's ends are read. `mayErase` tells whether the caller may erase another stream. */
+/**
+ * Call it before the request's ends are read. `mayErase` tells whether the caller may erase another stream. Returns the names of the
+ * streams and topics of dead letters and finished jobs to which the erasure would go on.
+ */
 export async function prepareErasure(
   deps: PreparationDeps,
   calls: PreparationCalls,
   name: string,
   mayErase: (name: string) => boolean,
-): Promise<void> {
-  if (!supports(deps.view, "furtherErasures")) return;
-  await requireErasableCopies(deps.view, calls, name, mayErase);
+): Promise<string[]> {
+  if (!supports(deps.view, "furtherErasures")) return [];
+  const copyStreams = await requireErasableCopies(deps.view, calls, name, mayErase);
   for (const queueId of await findSenders(deps, name)) await calls.storeCopies(queueId, [name]);
+  return copyStreams;
 }
 
-async function requireErasableCopies(view: View, calls: CopyStreamCalls, name: string, mayErase: (name: string) => boolean): Promise<void> {
+async function requireErasableCopies(
+  view: View,
+  calls: CopyStreamCalls,
+  name: string,
+  mayErase: (name: string) => boolean,
+): Promise<string[]> {
   const [first] = streamsOf(view, name);
-  if (first === undefined) return;
+  if (first === undefined) return [];
   const scopeId = first.segment?.topicId ?? first.streamId;
   const { sources, letterStreams, finishedStreams } = await findCopyStreams(view, calls, scopeId, {
     sources: deletedSourcesOf(view, first),
@@ -59,6 +68,7 @@ async function requireErasableCopies(view: View, calls: CopyStreamCalls, name: s
   }
   const protectedName = names.find((each) => isProtectedName(view, each));
   if (protectedName !== undefined) throw protectedError(protectedName, `lose the copies of the records that are erased from ${name}`);
+  return names;
 }
 
 /** Returns the ids of the queues that may be appending dead letters or finished jobs to the stream or topic. */

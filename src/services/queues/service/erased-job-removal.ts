@@ -108,8 +108,8 @@ export class ErasedJobRemoval {
     return remains;
   }
 
-  /** Throws unless the caller may erase the copies too. Call it before the ends of a request are read. */
-  prepare(name: string, mayErase: (name: string) => boolean): Promise<void> {
+  /** Returns the streams of copies, and throws unless the caller may erase those too. Call it before the ends of a request are read. */
+  prepare(name: string, mayErase: (name: string) => boolean): Promise<string[]> {
     const { metadata, cluster } = this.deps;
     return prepareErasure({ view: metadata.view, cluster }, this.calls, name, mayErase);
   }

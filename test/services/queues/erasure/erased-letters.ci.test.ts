@@ -139,7 +139,7 @@ describe("an erasure of a stream of dead letters", () => {
       await queue.rejectAll();
       await queue.dead();
       // The batch begins between the request's wait for letters and its read of the tail.
-      using _prepared = spyOn(Queues.prototype, "prepareErasure").mockResolvedValue();
+      using _prepared = spyOn(Queues.prototype, "prepareErasure").mockResolvedValue([]);
       await startErasure(lettersOf(queue));
       await followErasure(lettersOf(queue), ({ stage, note }) => stage === "records" && note.includes("dead letters cannot be appended"));
     }
