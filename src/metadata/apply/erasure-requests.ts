@@ -5,14 +5,7 @@
  */
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
-import {
-  type ErasureRequest,
-  type ErasureScope,
-  isBeingErased,
-  isWithoutRequests,
-  runningErasuresOf,
-  unfinishedRequestsOf,
-} from "../state/erasure.ts";
+import { type ErasureScope, isBeingErased, isWithoutRequests, runningErasuresOf } from "../state/erasure.ts";
 import { KEYS_ONLY } from "../state/erasure-requests.ts";
 import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
@@ -59,25 +52,10 @@ export function applyStartWaitingErasures(context: ApplyContext, { scopeId }: Co
   // The commands of one row share their index.
   if (scope?.erasureRequests === undefined || scope.erasure?.id === index) return rejected("not_due");
   if (!canStartWaitingErasures(state, scopeId)) return rejected("not_due");
-  const awaitingPayloads = unfinishedRequestsOf(scope).filter(({ payloadPeriod }) => payloadPeriod !== null);
-  const list = scope.erasureRequests.list.map((request) =>
-    request.erasureId === null ? { ...request, erasureId: index, payloadPeriod: inheritedPeriod(request, awaitingPayloads) } : request,
-  );
+  const list = scope.erasureRequests.list.map((request) => (request.erasureId === null ? { ...request, erasureId: index } : request));
   changeTableExport(state, scopeId, { erasureRequests: { ...scope.erasureRequests, list, earlier: runningErasuresOf(scope) } });
   beginErasure(context, scopeId, null);
   return done();
-}
-
-/**
- * A request that repeats a key finds none of the records that an earlier one has erased, but must wait for their payloads too. Keys with
- * different salts cannot be compared, and count as the same.
- */
-function inheritedPeriod({ target }: ErasureRequest, earlier: readonly ErasureRequest[]): number | null {
-  if (target === null || target.keys.digests.length === 0 || earlier.length === 0) return null;
-  const digests = new Set(target.keys.digests);
-  const mayShareKey = ({ target: other }: ErasureRequest): boolean =>
-    other?.keys.salt !== target.keys.salt || other.keys.digests.some((digest) => digests.has(digest));
-  return earlier.filter(mayShareKey).reduce<number | null>((latest, { payloadPeriod }) => laterPeriod(latest, payloadPeriod), null);
 }
 
 function laterPeriod(left: number | null, right: number | null): number | null {

@@ -2,8 +2,10 @@
  * Deletes the payloads of erased records. Runs on the lease holder.
  *
  * A ticket that is still valid can append its payload again, so a payload is deleted only once its period has closed. A request waits for
- * that only if one of its records may have such a payload. Its erasure goes on meanwhile, so it holds up no other request.
+ * that only if one of its keys has had such a payload, which the notes of keys tell even if the record has been trimmed. Its erasure goes
+ * on meanwhile, so it holds up no other request.
  */
+import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { messageOf, unavailable } from "../../lib/errors.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
@@ -14,16 +16,19 @@ import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ErasureRequest, isWithoutRequests } from "../../metadata/state/erasure.ts";
-import { type ErasedTarget, runningTargetsOf } from "../../metadata/state/erasure-requests.ts";
-import { firstOpenPeriod, windowOf } from "../../metadata/state/payload-scope.ts";
+import { type ErasedTarget, runningTargetsOf, targetsWithKey } from "../../metadata/state/erasure-requests.ts";
+import { firstOpenPeriod, firstPeriodAfter, windowOf } from "../../metadata/state/payload-scope.ts";
+import { readKeyNotes } from "../payloads/key-notes.ts";
 import type { PayloadSweeper } from "../payloads/sweeper.ts";
 import { FINISHED, type Progress, type RunningErasure, stageNameOf, WAITING_FOR_BACKUP } from "./stage.ts";
 
 const DELETING: Progress = { kind: "waiting", note: "deleting payloads" };
 
 export interface PayloadDeps {
+  readonly clusterId: string;
   readonly metadata: Metadata;
-  readonly sweeper: Pick<PayloadSweeper, "sweepFrom" | "lastUnreferencedPeriod">;
+  readonly store: ObjectStore;
+  readonly sweeper: Pick<PayloadSweeper, "sweepFrom">;
 }
 
 export function ticketNote(period: number): string {
@@ -57,9 +62,14 @@ export class PayloadStage {
       this.#sweptBelowPeriod = belowPeriod;
     }
     if (this.#sweptBelowPeriod > lastPayloadPeriod) return FINISHED;
-    // Such an erasure has stored nothing about the payloads of its records.
+    // Such an erasure has no request that could wait in its place.
     if (isWithoutRequests(erasure)) return { kind: "waiting", note: ticketNote(lastPayloadPeriod) };
-    await this.#noteUnknownPayloads(running, targets, lastPayloadPeriod);
+    const periods = await this.#lastPeriodsOf(running, targets, lastPayloadPeriod);
+    if (await this.#mayHaveMissedNotes(running)) return DELETING;
+    const findings = Array.from(periods, ([requestId, payloadPeriod]) => ({ requestId, recordCount: 0, payloadPeriod }));
+    if (findings.length === 0) return FINISHED;
+    const { applied } = await metadata.propose({ type: "advance_erasure_requests", ...stageNameOf(running), findings }).outcome;
+    if (!applied) throw unavailable("the erasure has left the stage of its payloads");
     return FINISHED;
   }
 
@@ -72,24 +82,35 @@ export class PayloadStage {
     return [...new Set(scopeIds)].filter((scopeId) => view.payloadScope(scopeId) !== null && !scopeExists(view, scopeId));
   }
 
-  /**
-   * The search cannot find a record that a trim or compaction has removed already, so the key of its payload is not known, and every
-   * request waits for it. A queue also copies a job's payload before it appends the dead letter, which may then never come.
-   */
-  async #noteUnknownPayloads(running: RunningErasure, targets: readonly ErasedTarget[], lastPeriod: number): Promise<void> {
-    const { metadata, sweeper } = this.deps;
+  /** Returns, by request id, the last period that is not swept yet and in which one of the request's keys may have had a payload. */
+  async #lastPeriodsOf(running: RunningErasure, targets: readonly ErasedTarget[], lastPeriod: number): Promise<Map<number, number>> {
+    const { clusterId, metadata, store } = this.deps;
+    const { view } = metadata;
+    const periods = new Map<number, number>();
     const withKeys = targets.filter(({ digests }) => digests.length > 0);
-    if (withKeys.length === 0) return;
-    const options = { includesUnappended: withKeys.some(({ isFurther }) => isFurther) };
-    const periods: number[] = [];
-    for (const id of payloadScopeIdsOf(running.scopeId, running.erasure)) {
-      const period = await sweeper.lastUnreferencedPeriod(id, [this.#sweptBelowPeriod, lastPeriod + 1], options);
-      if (period !== null) periods.push(period);
+    if (withKeys.length === 0) return periods;
+    // A node of 0.11.0 writes no notes, so a period in which one has run may have a payload of any key.
+    const firstNotedPeriod = view.version18AtMs === 0 ? 0 : firstPeriodAfter(view.version18AtMs);
+    for (let period = this.#sweptBelowPeriod; period <= lastPeriod; period++) {
+      for (const scopeId of payloadScopeIdsOf(running.scopeId, running.erasure)) {
+        if (period > (view.payloadScope(scopeId)?.lastPeriod ?? -1)) continue;
+        if (period < firstNotedPeriod) {
+          for (const { requestId } of withKeys) periods.set(requestId, period);
+          continue;
+        }
+        for await (const key of readKeyNotes(clusterId, store, { scopeId, period })) {
+          for (const { requestId } of targetsWithKey(withKeys, key)) periods.set(requestId, period);
+        }
+      }
     }
-    if (periods.length === 0) return;
-    const findings = withKeys.map(({ requestId }) => ({ requestId, recordCount: 0, payloadPeriod: Math.max(...periods) }));
-    const { applied } = await metadata.propose({ type: "advance_erasure_requests", ...stageNameOf(running), findings }).outcome;
-    if (!applied) throw unavailable("the erasure has left the stage of its payloads");
+    return periods;
+  }
+
+  /** Whether a period has closed since this stage's sweep. Another sweep may then have deleted its notes, but not yet its payloads. */
+  async #mayHaveMissedNotes({ scopeId, erasure }: RunningErasure): Promise<boolean> {
+    const { metadata } = this.deps;
+    await metadata.catchUp();
+    return payloadScopeIdsOf(scopeId, erasure).some((id) => (metadata.view.payloadScope(id)?.closedBelow ?? 0) > this.#sweptBelowPeriod);
   }
 }
 

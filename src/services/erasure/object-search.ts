@@ -25,8 +25,6 @@ export interface ObjectSearchDeps extends MergerDeps {
 
 /** Stores what the search finds. */
 export interface SearchListener {
-  /** Only the records tell which payloads they have, so this must be durable before they are rewritten. */
-  beforeRewrite(findings: Findings): Promise<void>;
   afterRewrite(findings: Findings): void;
 }
 
@@ -100,7 +98,6 @@ export class ObjectSearch {
     const findings = new Findings(this.records);
     const erased = await this.#search(entry, findings);
     if (erased.ranges.size === 0 && !erased.hasDropped) return true;
-    await this.listener.beforeRewrite(findings);
     if (!(await this.#rewrite(entry, erased))) return false;
     this.listener.afterRewrite(findings);
     return true;

@@ -1,10 +1,9 @@
-/** Stores an erasure's counts and payload periods, and the cursor of its search. Runs on the lease holder. */
+/** Stores an erasure's counts, and the cursor of its search. Runs on the lease holder. */
 import { unavailable } from "../../lib/errors.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { RequestFindings } from "../../metadata/commands/erasure-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { isWithoutRequests } from "../../metadata/state/erasure.ts";
-import { firstOpenPeriod } from "../../metadata/state/payload-scope.ts";
 import type { Findings } from "./findings.ts";
 import type { SearchListener } from "./object-search.ts";
 import { type RunningErasure, stageNameOf } from "./stage.ts";
@@ -28,13 +27,6 @@ export class SearchReport implements SearchListener {
   /** A crash would lose those counts, so the search stores them before it goes on. */
   get hasUnstoredCounts(): boolean {
     return this.#unstoredIds.size > 0;
-  }
-
-  /** The stage `payloads` sweeps the closed periods in any case. The last one is noted too, because another node may think it open. */
-  async beforeRewrite({ payloadPeriods }: Findings): Promise<void> {
-    const firstOpen = firstOpenPeriod(this.metadata.databaseNowMs());
-    const open = [...payloadPeriods].filter(([, period]) => period >= firstOpen - 1);
-    await this.#storeFindings(open.map(([requestId, payloadPeriod]) => ({ requestId, recordCount: 0, payloadPeriod })));
   }
 
   afterRewrite({ recordCounts }: Findings): void {

@@ -7,6 +7,8 @@ export interface ReserveRequest extends Digest {
   /** A stream or a topic. */
   readonly name: string;
   readonly contentType: string;
+  /** The key of the record, if the payload is a copy. An erasure of that key then finds the upload even if it is never appended. */
+  readonly recordKey?: Uint8Array | null;
 }
 
 export interface Reservation {
@@ -54,8 +56,8 @@ export interface PayloadService {
   /** Resolves once the bytes are durable. Throws `invalid_ticket`, `expired_ticket`, `payload_exists` or `payload_mismatch`. */
   upload(upload: PayloadUpload): Promise<void>;
   /**
-   * Turns the records with tickets into references, and compares their uploads with the store. Throws `invalid_ticket`. The owner
-   * reports every other problem, because it must recognize a producer's retry first.
+   * Turns the records with tickets into references, compares their uploads with the store, and notes their keys for erasures. Throws
+   * `invalid_ticket`. The owner reports every other problem, because it must recognize a producer's retry first.
    */
   check(records: readonly SentRecord[], signal: AbortSignal): Promise<CheckedRecords>;
   /** Returns the streams whose records may refer to the payload: its own stream or topic, and the forks of that. None if it is unknown. */

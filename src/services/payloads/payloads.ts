@@ -17,10 +17,18 @@ import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { isRetiredName } from "../../metadata/state/final-export.ts";
-import { type PayloadName, parsePayloadPath, payloadKey, payloadPath, payloadsPrefix } from "../../metadata/state/payload-key.ts";
+import {
+  isKeyNote,
+  type PayloadName,
+  parsePayloadPath,
+  payloadKey,
+  payloadPath,
+  payloadsPrefix,
+} from "../../metadata/state/payload-key.ts";
 import { periodAt, TICKET_VALID_MS } from "../../metadata/state/payload-scope.ts";
 import { expiredTicket } from "../streams/sessions/payload-rule.ts";
 import { gone, notFound } from "../streams/stream-service.ts";
+import { KeyNoteWriter } from "./key-notes.ts";
 import type {
   CheckedRecords,
   PayloadService,
@@ -64,6 +72,7 @@ export interface PayloadStats {
 export class Payloads implements PayloadService {
   readonly #deps: PayloadsDeps;
   readonly #uploadCheck: UploadCheck;
+  readonly #keyNotes: KeyNoteWriter;
   readonly #counts = { reservedCount: 0, reservedBytes: 0, uploadedBytes: 0, downloadedBytes: 0 };
   #ticketKey: Uint8Array | null = null;
   #transferCount = 0;
@@ -71,6 +80,7 @@ export class Payloads implements PayloadService {
   constructor(deps: PayloadsDeps) {
     this.#deps = deps;
     this.#uploadCheck = new UploadCheck(deps.store);
+    this.#keyNotes = new KeyNoteWriter(deps.clusterId, deps.store);
   }
 
   get keyPrefix(): string {
@@ -81,7 +91,7 @@ export class Payloads implements PayloadService {
     return { ...this.#counts, hashedBytes: this.#uploadCheck.hashedBytes };
   }
 
-  async reserve({ name, sizeBytes, sha256, contentType }: ReserveRequest): Promise<Reservation> {
+  async reserve({ name, sizeBytes, sha256, contentType, recordKey = null }: ReserveRequest): Promise<Reservation> {
     const { clusterId, metadata, random, endpoint: origin } = this.#deps;
     const { objectBytesMax = Number.POSITIVE_INFINITY } = this.#deps.store;
     if (sizeBytes > objectBytesMax) {
@@ -95,6 +105,7 @@ export class Payloads implements PayloadService {
     const nowMs = Math.floor(metadata.databaseNowMs());
     const period = periodAt(nowMs);
     await this.#note(name, scopeId, period);
+    if (recordKey !== null) await this.#keyNotes.write({ scopeId, period }, recordKey);
     const presigner = this.#presigner;
     const expiresAtMs = nowMs + TICKET_VALID_MS;
     const named: PayloadName = { scopeId, period, random: randomHex(random, 16), sha256 };
@@ -165,16 +176,21 @@ export class Payloads implements PayloadService {
     }
     const key = await this.#loadTicketKey();
     const tickets = new Map<string, Ticket>();
+    const keyed: { readonly ticket: Ticket; readonly recordKey: Uint8Array }[] = [];
     const records = sent.map((record): NewRecord => {
       if (record.ticket === undefined) return record;
       const ticket = openTicket(key, record.ticket);
       tickets.set(record.ticket, ticket);
+      if (record.key !== null) keyed.push({ ticket, recordKey: record.key });
       const body = encodeClaimCheck(payloadPath(ticket), ticket.sizeBytes, ticket.sha256, ticket.contentType);
       return { key: record.key, headers: record.headers, body, isReference: true, eventTimeMs: record.eventTimeMs };
     });
     const errors = await mapConcurrently([...tickets.values()], CONCURRENT_CHECKS_MAX, (ticket) => this.#checkUpload(ticket, signal));
+    const error = errors.find((each) => each !== null) ?? null;
+    if (error === null)
+      await mapConcurrently(keyed, CONCURRENT_CHECKS_MAX, ({ ticket, recordKey }) => this.#keyNotes.write(ticket, recordKey));
     const terms = [...tickets.values()].map(({ scopeId, period, expiresAtMs }) => ({ scopeId, period, expiresAtMs }));
-    return { records, payloads: { tickets: terms, error: errors.find((error) => error !== null) ?? null } };
+    return { records, payloads: { tickets: terms, error } };
   }
 
   /** Returns why the payload cannot be appended, or null if it can. Rejects if the store fails. */
@@ -227,7 +243,7 @@ export class Payloads implements PayloadService {
   async #nameOf(path: string): Promise<PayloadName> {
     const { metadata } = this.#deps;
     const name = parsePayloadPath(path);
-    if (name === null) throw noSuchPayload();
+    if (name === null || isKeyNote(name)) throw noSuchPayload();
     if (!scopeExists(metadata.view, name.scopeId)) await requireCurrentView(metadata);
     const scope = metadata.view.topics.byId(name.scopeId) ?? metadata.view.streamById(name.scopeId);
     if (scope === null || isRetiredName(scope.name)) throw noSuchPayload();

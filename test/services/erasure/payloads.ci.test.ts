@@ -1,6 +1,11 @@
-import { expect, test } from "bun:test";
-import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
-import { erase, statusOf } from "./stored-bytes.ts";
+import { expect, spyOn, test } from "bun:test";
+import { PicoError, unavailable } from "../../../src/lib/errors.ts";
+import { KeyNoteWriter } from "../../../src/services/payloads/key-notes.ts";
+import { Payloads } from "../../../src/services/payloads/payloads.ts";
+import { HOUR_MS, outcomeOf, PayloadCluster, type PayloadNode } from "../payloads/payload-cluster.ts";
+import { postDead, untilTrimmed } from "../queues/erasure/erasing.ts";
+import { JobRequests } from "../queues/job-requests.ts";
+import { erase, holdersOf, statusOf } from "./stored-bytes.ts";
 
 const TEST_MS_MAX = 120_000;
 
@@ -106,22 +111,171 @@ test(
   TEST_MS_MAX,
 );
 
-test.each([
-  ["a record with a recent payload", "started", 2],
-  ["only records without a payload", "gone", 1],
-])(
-  "after a trim of %s, an erasure gets as far as %s",
-  async (_, milestone, trimmedCount) => {
+async function milestonesOf(cluster: PayloadCluster, node: PayloadNode, name: string, ...keys: string[]) {
+  const requests = [];
+  for (const key of keys) requests.push(await cluster.during(node.core.erasures.start(name, [Buffer.from(key)])));
+  await cluster.clock.advance(100_000);
+  return requests.map(({ requestId }) => statusOf(node.core, name, requestId).milestone);
+}
+
+async function storeJob(queue: JobRequests, key: string): Promise<void> {
+  const ticket = await queue.node.prepare(queue.source, `file of ${key}`);
+  expect((await queue.node.append(queue.source, ticket, { "pico-key": key })).ok).toBe(true);
+}
+
+test(
+  "after a queue has trimmed jobs with recent payloads, only the requests for their keys wait, also on a new node",
+  async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster);
+    await storeJob(queue, "ann-smith");
+    await queue.post({ key: "eve" });
+    await queue.ackAll();
+    await untilTrimmed(queue);
+    const unappended = await queue.node.prepare(queue.source, "late");
+    const { node, source } = await queue.restart();
+    expect(await milestonesOf(cluster, node, source, "ann-smith", "eve")).toEqual(["started", "gone"]);
+
+    expect((await node.append(source, unappended, { "pico-key": "bob" })).ok).toBe(true);
+    await cluster.skip(3 * HOUR_MS);
+    expect(statusOf(node.core, source).milestone).toBe("gone");
+    expect(await node.contents(`${source}?seq=2`)).toEqual(["late"]);
+    expect(await holdersOf(cluster, node.core, "ann-smith")).toEqual([]);
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "a request waits for each key that a trimmed payload has had, and for no payload without a key",
+  async () => {
     await using cluster = new PayloadCluster();
     const node = await cluster.start();
     await node.create("/s");
-    await node.appendBatch("/s", [{ key: "eve", body: "e" }]);
-    await node.store("/s", "ann", "bob");
-    await node.trim("/s", trimmedCount);
-    await cluster.during(node.core.engine.uploadNow());
-    await erase(node.core, "/s", trimmedCount === 2 ? "ann" : "eve");
-    await cluster.clock.advance(90_000);
-    expect(statusOf(node.core, "/s").milestone).toBe(milestone);
+    const ticket = await node.prepare("/s", "shared");
+    await node.appendBatch("/s", [
+      { key: "ann", payload: ticket },
+      { key: "bob", payload: ticket },
+    ]);
+    await node.append("/s", await node.prepare("/s", "without a key"));
+    await node.trim("/s", 3);
+    expect(await milestonesOf(cluster, node, "/s", "ann", "bob", "eve")).toEqual(["started", "started", "gone"]);
+  },
+  TEST_MS_MAX,
+);
+
+/** Until the result is disposed of, a queue copies the payload for a dead letter, but does not get to its append. */
+function failAfterUploads() {
+  const { upload } = Payloads.prototype;
+  return spyOn(Payloads.prototype, "upload").mockImplementation(async function (request) {
+    await upload.call(this, request);
+    throw unavailable("the response is lost");
+  });
+}
+
+test(
+  "an erasure of dead letters does not wait for a payload that was copied there for another key and never appended",
+  async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
+    await postDead(queue, { key: "eve" });
+    await storeJob(queue, "ann");
+    {
+      using _failing = failAfterUploads();
+      await queue.rejectAll();
+      await cluster.clock.advance(1000);
+    }
+    await cluster.clock.advance(60_000);
+    expect((await cluster.stored()).length).toBeGreaterThan(2);
+    expect(await milestonesOf(cluster, queue.node, queue.source, "eve")).toEqual(["gone"]);
+    expect(await queue.node.contents("/failed")).toEqual(["file of ann"]);
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "a request waits for the payload that was copied for its dead letter, even if the stream of dead letters has stayed empty",
+  async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
+    await storeJob(queue, "ann");
+    // Only the copy is recent.
+    await cluster.skip(3 * HOUR_MS);
+    using _failing = failAfterUploads();
+    await queue.rejectAll();
+    await cluster.clock.advance(1000);
+    expect(await milestonesOf(cluster, queue.node, queue.source, "ann")).toEqual(["started"]);
+    expect(statusOf(queue.node.core, queue.source)).toMatchObject({ isFailing: false, note: expect.stringContaining("tickets") });
+
+    await cluster.skip(3 * HOUR_MS);
+    expect(statusOf(queue.node.core, queue.source).milestone).toBe("gone");
+    expect(await cluster.stored()).toEqual([]);
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "a payload is not appended unless the note of its key is stored, and the note cannot be downloaded",
+  async () => {
+    await using cluster = new PayloadCluster();
+    const node = await cluster.start();
+    await node.create("/s");
+    const ticket = await node.prepare("/s", "file");
+    cluster.store.onCreate = (key) => {
+      if (key.includes("/payloads/")) throw new PicoError("unknown_outcome", "timed out");
+    };
+    expect(await outcomeOf(node.append("/s", ticket, { "pico-key": "ann" }))).toBe("503 unavailable");
+    expect(await node.records("/s")).toEqual([]);
+
+    cluster.store.onCreate = () => {};
+    expect(await outcomeOf(node.append("/s", ticket, { "pico-key": "ann" }))).toBe("200");
+    const note = (await holdersOf(cluster, node.core, "ann")).find((key) => key.includes("/payloads/"));
+    expect(note).toEndWith(`/${"0".repeat(32)}-${Bun.SHA256.hash("ann", "hex")}`);
+    await expect(node.core.payloads.locate(note.slice("c/payloads/".length))).rejects.toMatchObject({ code: "not_found" });
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "a request waits for a payload whose note another sweep deletes during the erasure",
+  async () => {
+    await using cluster = new PayloadCluster();
+    const node = await cluster.start();
+    await node.create("/s");
+    await node.store("/s", "ann");
+    const [payload] = await cluster.payloadKeys();
+    cluster.store.refusal = (key) => (key === payload ? "AccessDenied" : null);
+    cluster.store.onList = async (prefix) => {
+      if (!prefix.endsWith("0-")) return;
+      cluster.store.onList = () => {};
+      cluster.clock.stepWall(3 * HOUR_MS);
+      await node.core.metadata.readDatabaseClock();
+      await expect(node.core.maintenance.sweeper.round()).rejects.toThrow("AccessDenied");
+    };
+    expect(await milestonesOf(cluster, node, "/s", "ann")).toEqual(["started"]);
+    expect(statusOf(node.core, "/s").note).toContain("AccessDenied");
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "every request waits for the recent payloads that a node of 0.11.0 may have appended without a note",
+  async () => {
+    await using cluster = new PayloadCluster();
+    const older = await cluster.start(1, 17);
+    await older.create("/s");
+    {
+      using _unnoted = spyOn(KeyNoteWriter.prototype, "write").mockResolvedValue();
+      await older.store("/s", "ann");
+    }
+    await older.trim("/s", 1);
+    const node = await cluster.start();
+    expect(await milestonesOf(cluster, node, "/s", "ann")).toEqual(["started"]);
+
+    await cluster.skip(3 * HOUR_MS);
+    expect(await cluster.stored()).toEqual([]);
+    await node.store("/s", "bob");
+    await node.trim("/s", 2);
+    expect(await milestonesOf(cluster, node, "/s", "eve")).toEqual(["gone"]);
   },
   TEST_MS_MAX,
 );

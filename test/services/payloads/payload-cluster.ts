@@ -9,6 +9,7 @@ import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { listAll } from "../../../src/io/storage/object-store.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
+import { isKeyNote, parsePayloadKey } from "../../../src/metadata/state/payload-key.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import { OwnerDownError } from "../../../src/services/ownership/owner-down.ts";
@@ -220,8 +221,10 @@ export class PayloadCluster {
     return over;
   }
 
+  /** Leaves out the notes of record keys. */
   async payloadKeys(): Promise<string[]> {
-    return (await Array.fromAsync(listAll(this.store.inner, "c/payloads/"))).map(({ key }) => key);
+    const keys = await Array.fromAsync(listAll(this.store.inner, "c/payloads/"), ({ key }) => key);
+    return keys.filter((key) => !isKeyNote(parsePayloadKey("c", key)));
   }
 
   /** The contents of all payloads in the store, sorted. */

@@ -72,7 +72,7 @@ test(
   async () => {
     await using cluster = new PayloadCluster();
     const node = await cluster.start();
-    const key = `c/payloads/999/00000001/${"0".repeat(32)}-${"0".repeat(64)}`;
+    const key = `c/payloads/999/00000001/${"1".repeat(32)}-${"0".repeat(64)}`;
     await cluster.store.inner.create(key, Buffer.from("foreign"));
     expect((await scrub(cluster, node)).unexplained.items).toMatchObject([{ key, reason: "unknown_payload" }]);
     expect(await cluster.stored()).toEqual(["foreign"]);

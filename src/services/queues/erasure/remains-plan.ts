@@ -16,6 +16,7 @@ import type { CopyFacts } from "../../../metadata/commands/copied-sources.ts";
 import { ALL_OFFSETS, type FurtherErasure } from "../../../metadata/commands/erasure-commands.ts";
 import { isProtected } from "../../../metadata/commands/stream-options.ts";
 import { isHiddenStream } from "../../../metadata/state/entries.ts";
+import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
@@ -118,7 +119,9 @@ export class RemainsPlan {
     const searched: SearchedStream[] = [];
     for (const [name, kind] of kinds) {
       const tails = await cluster.requireTails(name);
-      if (!tails.values().some((tail) => tail > 0)) continue;
+      // A queue copies a job's payload before it appends the record, so even an empty stream may have one.
+      const hasPayloads = streamsOf(view, name).some((entry) => view.payloadScope(scopeIdOf(entry)) !== null);
+      if (!hasPayloads && !tails.values().some((tail) => tail > 0)) continue;
       searched.push({ name, kind, tails });
       // Private jobs are erased too, but are no dead letters to a user.
       if (this.#isProtected(name) || (kind === "letters" && streamsOf(view, name).some(isHiddenStream))) continue;
