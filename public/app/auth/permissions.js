@@ -33,7 +33,7 @@ export const REQUESTS = {
   changeQueue: `PATCH ${QUEUE}`,
   protectQueue: `PATCH ${QUEUE} protect`,
   unprotectQueue: `PATCH ${QUEUE} unprotect`,
-  keepFinishedJobs: `PATCH ${QUEUE} finishedJobs`,
+  recordFinishedJobs: `PATCH ${QUEUE} finishedJobs`,
   purgeQueue: `POST ${QUEUE}/purge`,
   deleteQueue: `DELETE ${QUEUE}`,
   pauseKey: `POST ${QUEUE}/pause-key`,

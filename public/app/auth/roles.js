@@ -13,7 +13,7 @@ export const ROLES = {
   },
   operator: {
     label: "Operator",
-    hint: "Also acts on jobs, changes settings, purges and trims. Deletes no stream or queue, and manages no tokens.",
+    hint: "Also acts on jobs, changes settings, purges and trims. Deletes no stream or queue, erases no keys, and manages no tokens.",
     scope: { groups: { stream: READ, tokens: NONE, admin: READ }, ops: ["create", "append", "trim"], tokens: [] },
   },
   admin: {

@@ -172,10 +172,11 @@ function warnOfQueues(name, sentencesFor) {
 }
 
 function describeUse(name, description) {
-  const { queue, source, deadLetters, finishedJobs, ready, leased, delayed, dead } = description;
+  const { queue, source, deadLetters, finishedJobs, keptSinceMs, ready, leased, delayed, dead } = description;
   return [
     source === name &&
       `The queue ${queue} has ${formatNumberOf(ready + leased + delayed, "unfinished job")} here. A job is lost with its record, but the queue stays.`,
+    source === name && keptSinceMs !== undefined && `The kept jobs of the queue ${queue} stay, with their bodies.`,
     deadLetters === name && `The queue ${queue} keeps ${formatNumberOf(dead, "dead letter")} here, and its redriven jobs.`,
     finishedJobs === name && `The queue ${queue} keeps its finished jobs here.`,
   ];

@@ -56,20 +56,18 @@ export async function findJob(name, ref, signal) {
   return (await sendForJson(jobPath(name, ref), { signal })).value;
 }
 
-/** Returns the reference of the job that has this id, or null if none has. */
-export async function findRefOfId(name, id, signal) {
-  return (await sendForJson(`${queuePath(name)}/ref${encodeQuery({ id })}`, { signal })).value.ref;
-}
-
-/** Like `findRefOfId`, but returns `{ ref, finishedJobs? }`, with the stream in which the queue keeps its finished jobs. */
+/** Returns `{ ref, finishedJobs? }`: the job that has this id, which may be a kept one, or null, and the stream of finished jobs. */
 export async function lookUpId(name, id, signal) {
   return (await sendForJson(`${queuePath(name)}/ref${encodeQuery({ id, finishedJobs: true })}`, { signal })).value;
 }
 
-/** Like `findJob`, but a job that the queue does not know is returned as done, with an `absence` of "in doubt" or "not found". */
+/**
+ * Like `findJob`, but a job that the queue does not know is returned as done, with an `absence` of "in doubt" or "not found". One that has
+ * ended, and that the queue keeps with its record, has `isKept`.
+ */
 export async function findJobOrAbsence(name, ref, signal) {
   const { value, text, status, headers } = await sendForJson(jobPath(name, ref), { signal, accepted: [404] });
-  if (status !== 404) return value;
+  if (status !== 404) return value.state === "done" && value.seq !== undefined ? { ...value, isKept: true } : value;
   const subcode = headers.get("pico-subcode");
   if (subcode === "no_queue") throw responseError({ status, headers }, text);
   return { ref, state: "done", absence: subcode === "job_in_doubt" ? "in doubt" : "not found" };
@@ -88,7 +86,7 @@ export async function readJobSteps(name, ref, from, signal) {
   const exact = parseExactJson(text);
   const steps = page.steps.map((step, at) => {
     const { value } = exact.steps[at];
-    if (step.type === "call") return step;
+    if (step.type === "call" || step.valueOmitted) return step;
     return step.type === "ended" ? { ...step, resultJson: JSON.stringify(value.end.value) } : { ...step, valueJson: JSON.stringify(value) };
   });
   return { ...page, steps };

@@ -19,6 +19,7 @@ import { makeJobs } from "./panel/jobs.js";
 import { makeSchedules } from "./schedules/panel.js";
 import { openSendDialog } from "./sending.js";
 import { ATTEMPTS } from "./settings/attempts.js";
+import { KEPT_JOBS } from "./settings/kept-jobs.js";
 import { LIMITS } from "./settings/limits.js";
 import { makeNumberPanel } from "./settings/number-panel.js";
 import { makeTogglePanel } from "./toggle-panel.js";
@@ -53,6 +54,7 @@ export function makeOverview(name, { feed, refresh, navigate, signal }) {
   const settings = [
     makeNumberPanel(name, refresh, ATTEMPTS),
     makeNumberPanel(name, refresh, LIMITS),
+    makeNumberPanel(name, refresh, KEPT_JOBS),
     makeTogglePanel(name, refresh, FAIRNESS),
     makeTogglePanel(name, refresh, HIDDEN_ERRORS),
     makeRemovalPanel(name, { refresh, navigate }),
@@ -144,6 +146,8 @@ function settingTags(queue) {
     backoffMs === 0 ? "no backoff" : `backoff ${formatDuration(backoffMs)} to ${formatDuration(backoffMaxMs)}`,
     delayMs > 0 && `delay ${formatDuration(delayMs)}`,
     historyMax !== undefined && (historyMax === 0 ? "no history" : `history of ${formatNumberOf(historyMax, "job")}`),
+    queue.keepFinishedMs > 0 && `finished jobs kept for ${formatDuration(queue.keepFinishedMs)}`,
+    queue.keepFinishedMs === 0 && !finishedJobs && "finished jobs not kept",
     outputTtlMs !== undefined && outputTtlMs !== OUTPUT_TTL_MS_DEFAULT && `results kept for ${formatDuration(outputTtlMs)}`,
   ];
   return [

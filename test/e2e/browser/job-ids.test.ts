@@ -76,7 +76,7 @@ describeInBrowser("the ids of jobs", () => {
   test(
     "a link finds an id among the finished jobs, and passes over its duplicates",
     async () => {
-      const queue = await createQueue("linked", { finishedJobs: "/linked-ends", deduplicationMs: 0 });
+      const queue = await createQueue("linked", { finishedJobs: "/linked-ends", deduplicationMs: 0, keepFinishedMs: 0 });
       const ref = await queue.send("order", { id: "order-5" });
       await queue.work(() => {}, { untilEmpty: true });
       await untilEnds("/linked-ends", 1);

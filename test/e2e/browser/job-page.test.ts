@@ -90,7 +90,7 @@ describeInBrowser("the page of a job", () => {
     "opens from a link of an earlier release, follows the job to its result, and leads from a duplicate to it",
     async () => {
       const queue = client.queue("followed");
-      await queue.create({ leaseMs: HOUR_MS });
+      await queue.create({ leaseMs: HOUR_MS, keepFinishedMs: 0 });
       await client.queue("another").create();
       const ref = await queue.send(new Uint8Array([255, 0, 65]), { id: "once", output: true });
       const duplicateRef = await queue.send("again", { id: "once" });

@@ -180,7 +180,7 @@ describeInBrowser("finding jobs", () => {
       await createStream(dashboard.picoUrl, "/ends", { "pico-partitions": "3" });
       const queue = await createQueue("orders");
       const page = await dashboard.open("#/queues/orders?tab=finished");
-      await button(page, "Keep finished jobs").click();
+      await button(page, "Record all finished jobs").click();
       await page.getByLabel("Stream or topic").fill("/ends");
       await button(page, "Turn on").click();
       await page.getByText("/ends has no job of this queue yet").waitFor();

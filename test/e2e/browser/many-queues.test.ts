@@ -26,7 +26,7 @@ describeInBrowser("many queues", () => {
     const names = Array.from({ length: QUEUE_COUNT - 2 }, (_, at) => `crm/q${String(at).padStart(3, "0")}`);
     await mapConcurrently(names, 8, (name) => send("PUT", queuePath(name), {}));
     await send("PUT", queuePath("shop/mail"), { deadLetters: "/shop/failures" });
-    await send("PUT", queuePath("shop/pay"), { finishedJobs: "/shop/paid", deduplicationMs: 0 });
+    await send("PUT", queuePath("shop/pay"), { finishedJobs: "/shop/paid", deduplicationMs: 0, keepFinishedMs: 0 });
     await endJobs("crm/q140", ["a", "b"], "reject");
     await endJobs("shop/mail", ["c", "d", "order 7"], "reject");
     await endJobs("shop/pay", ["order-8"], "ack");

@@ -95,7 +95,7 @@ export async function createTeam(picoUrl: string, root: string): Promise<Visit[]
     { hash: queuePage(`job=${rerun}`), shows: "no such address", actions: [operate("Rerun from here: read")] },
     { hash: queuePage(`job=${redriven}`), shows: "no such address", actions: [operateAtOnce("Redrive")] },
     { hash: queuePage("tab=dead"), shows: "no such address", actions: [operate("Discard all")] },
-    { hash: queuePage("tab=finished"), shows: "remembers only", actions: [operate("Keep finished jobs")] },
+    { hash: queuePage("tab=finished"), shows: "remembers only", actions: [operate("Record all finished jobs")] },
     { hash: queuePage("view=keys"), shows: "tenant", actions: [operate("Pause tenant"), operateAtOnce("Resume slow")] },
     { hash: queuePage("view=charts"), shows: "Depth", actions: [operate("Send job", { Body: "{}" }), operateAtOnce("Pause")] },
     { hash: queuePage("view=schedules"), shows: "daily", actions: [operate("Run now")] },
@@ -105,6 +105,7 @@ export async function createTeam(picoUrl: string, root: string): Promise<Visit[]
       shows: "Workers get jobs",
       actions: [
         operate("Change limits", { "Jobs at a time": "5" }),
+        operate("Change how long", { "Time in hours": "2" }),
         operateAtOnce("Show errors"),
         operate("Purge"),
         administer("Delete queue"),

@@ -1,4 +1,4 @@
-/** The timeline of a job's steps, while the job runs and once it has finished. */
+/** The timeline of a job's steps, while the job runs, and from its summary once it has finished. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { PicoClient } from "../../../src/client/index.ts";
@@ -34,7 +34,7 @@ describeInBrowser("the timeline of a job", () => {
     async () => {
       const albums = client.queue("albums");
       const photos = client.queue("photos");
-      for (const queue of [albums, photos]) await queue.create({ finishedJobs: "/finished" });
+      for (const queue of [albums, photos]) await queue.create({ finishedJobs: "/finished", keepFinishedMs: 0 });
       const ref = await albums.send("album");
       const children = Array.from({ length: 12 }, (_, at) => ({ value: `photo ${at}` }));
       const stop = new AbortController();
@@ -83,7 +83,7 @@ describeInBrowser("the timeline of a job", () => {
     "shows each message of a conversation, before and after its end, and a taken job leads to its taker",
     async () => {
       const chats = client.queue("chats");
-      await chats.create({ ordered: true, finishedJobs: "/chats-finished" });
+      await chats.create({ ordered: true, finishedJobs: "/chats-finished", keepFinishedMs: 0 });
       const ref = await chats.send("hello", { key: "ada" });
       await chats.send(HOSTILE, { key: "ada" });
       const converse = async (job) => {
@@ -119,7 +119,7 @@ describeInBrowser("the timeline of a job", () => {
     async () => {
       const books = client.queue("books");
       const pages = client.queue("pages");
-      await books.create({ finishedJobs: "/books-finished", attemptsMax: 1 });
+      await books.create({ finishedJobs: "/books-finished", attemptsMax: 1, keepFinishedMs: 0 });
       await pages.create({ attemptsMax: 1 });
       const ref = await books.send("book");
       const children = Array.from({ length: 14 }, (_, at) => ({ value: `page ${at}` }));
@@ -224,7 +224,7 @@ describeInBrowser("the timeline of a job", () => {
     "has a row for each failed attempt of a step, in its backoff, as a dead letter and after its end",
     async () => {
       const queue = client.queue("shipments");
-      await queue.create({ finishedJobs: "/finished" });
+      await queue.create({ finishedJobs: "/finished", keepFinishedMs: 0 });
       const ref = await queue.send("order");
       let from = 0;
       const store = async (receipt: string, step: object) => {

@@ -8,7 +8,7 @@ import { keptCopiesNote, WORKFLOW_TEXT } from "./what-stays.js";
 
 const CANCEL = {
   title: "Cancel job",
-  text: "It is removed permanently, with any unfinished children. A worker that has it loses its lease.",
+  text: "It ends permanently, with any unfinished children. A worker that has it loses its lease.",
   submitLabel: "Remove the job",
   done: "The job is removed",
   apply: (name, { ref }) => cancelJob(name, ref),
@@ -30,7 +30,12 @@ export function openCancelDialog(name, job, queue, onDone) {
   };
   const note = takenMessagesNoteOf(job);
   const warning = note !== "" && element("p", { class: "warning" }, note);
-  const content = [element("p", {}, text), warning, element("p", {}, WORKFLOW_TEXT), keptCopiesNote(queue)];
+  const content = [
+    element("p", {}, text),
+    warning,
+    element("p", {}, WORKFLOW_TEXT),
+    keptCopiesNote(queue, { isCancel: job.state !== "dead" }),
+  ];
   openDialog({ title: `${title} ${nameOf(job)}`, content, submitLabel, isDanger: true, submit });
 }
 

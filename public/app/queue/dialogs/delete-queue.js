@@ -12,7 +12,7 @@ import { WORKFLOW_TEXT } from "./what-stays.js";
 const NOTHING_DELETED = { deletesSource: false, deletesDeadLetters: false, deletesOutputs: false };
 
 export async function openDeleteDialog(name, queue, navigate) {
-  const { source, trim, ready, leased, delayed, dead, createdAtMs } = queue;
+  const { source, trim, ready, leased, delayed, dead, keepFinishedMs, createdAtMs } = queue;
   const isStillOnPage = rememberPage();
   // A queue that is damaged has no preview, and can be deleted all the same.
   const [{ value: preview, reason }] = await Promise.allSettled([previewDelete(name)]);
@@ -35,12 +35,13 @@ export async function openDeleteDialog(name, queue, navigate) {
   const counts = `It has ${formatNumberOf(unfinished, "unfinished job")} and ${formatNumberOf(dead, "dead letter")}.`;
   const sourceWarnings = (preview?.deletesSource ?? trim) ? [feedingQueueWarning(queue), exportWarning(source)] : [];
   const choice = mayDeleteStreams && checkboxRow(keepSource, "Keep the source and the dead letters");
+  const keptJobs = keepFinishedMs > 0 && element("p", {}, "The finished jobs that the queue itself keeps are deleted with it.");
   confirmByName({
     title: "Delete this queue",
     name,
     noun: "queue",
     consequence: `The queue is permanently deleted, with ${schedules}. ${counts}`,
-    fields: [unfinished > 0 && element("p", {}, WORKFLOW_TEXT), removed, kept, ...sourceWarnings, choice],
+    fields: [unfinished > 0 && element("p", {}, WORKFLOW_TEXT), keptJobs, removed, kept, ...sourceWarnings, choice],
     submitLabel: "Delete permanently",
     submit: async () => {
       // After a lost response, a worker may have created the queue again before the user repeats this.
@@ -77,7 +78,7 @@ function describeKept({ source, deadLetters, dead, finishedJobs }, fate) {
     fate?.deletesDeadLetters === false && dead > 0 && `The dead letters stay in ${deadLetters}.`,
     finishedJobs &&
       `The finished jobs stay in ${finishedJobs}, with their bodies and results. ` +
-        "A new queue of this name shows them if it keeps its finished jobs there. To remove them, delete that stream too.",
+        "A new queue of this name shows them if it records its finished jobs there. To remove them, delete that stream too.",
   ];
   return sentences.filter(Boolean).join(" ");
 }

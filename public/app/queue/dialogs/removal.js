@@ -55,7 +55,7 @@ function openPurge(name, queue, refresh) {
       element("p", {}, `The queue has ${countUnfinished(queue)}. Any job that is sent before you confirm is included.`),
       element("p", {}, WORKFLOW_TEXT),
       element("p", {}, `Its own dead letters stay (${formatCount(queue.dead)}), and its schedules go on sending jobs.`),
-      keptCopiesNote(queue),
+      keptCopiesNote(queue, { isCancel: false }),
       queue.trim && feedingQueueWarning(queue),
     ],
     submitLabel: "Purge permanently",

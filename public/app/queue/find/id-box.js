@@ -3,7 +3,7 @@ import { element, ignoringRepeats, renderWhenChanged, setText, textInput } from 
 import { formatNumberOf } from "../../format.js";
 import { queuesHref } from "../../routes.js";
 import { typedText } from "../../typed-values.js";
-import { parseQuery } from "../search/query-parser.js";
+import { onlyIdOf } from "../search/query-parser.js";
 import { hrefOfMatch, isComplete, resultNodes } from "./id-results.js";
 import { IdSearch } from "./id-search.js";
 
@@ -72,9 +72,7 @@ export function makeIdBox({ feed, signal, navigate }) {
 
 /** Also takes `id:order-7`, as the search of a queue does. An id that really begins like that goes in double quotes. */
 function typedId({ value }) {
-  const { terms, conditions, text } = parseQuery(value.trim());
-  const isOnlyId = Object.keys(terms).join() === "id" && conditions.length === 0 && text === "";
-  return isOnlyId ? terms.id : typedText({ value: value.replace(/^\s*id:/i, "") });
+  return onlyIdOf(value.trim()) ?? typedText({ value: value.replace(/^\s*id:/i, "") });
 }
 
 function textFor(id) {

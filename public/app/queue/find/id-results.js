@@ -64,11 +64,11 @@ function matchItem(id, match) {
   );
 }
 
-function coverageOf({ searchedCount, unused, forgetfulCount, isCut }) {
+function coverageOf({ searchedCount, unused, withoutStreamCount, isCut }) {
   return [
     `Searched ${formatNumberOf(searchedCount, "queue")}.`,
-    forgetfulCount > 0 &&
-      `Finished jobs are not kept in ${formatCount(forgetfulCount)} of them, so one that ended a while ago is not found there.`,
+    withoutStreamCount > 0 &&
+      `In ${formatCount(withoutStreamCount)} of them, a finished job is found only for as long as the queue keeps it, which its settings show.`,
     unused.length > 0 && `Skipped ${formatNumberOf(unused.length, "queue")} that never had a job.`,
     isCut && `Only the first ${formatCount(LISTED_NAMES_MAX)} names are included, so enter a part of the queue's name.`,
   ].filter(Boolean);

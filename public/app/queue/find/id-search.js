@@ -20,8 +20,8 @@ export class IdSearch {
   searchedCount = 0;
   /** The queues that have had no job, unless they have become pending. */
   unused = [];
-  /** How many of the searched queues keep no finished jobs. */
-  forgetfulCount = 0;
+  /** How many of the searched queues have no stream of finished jobs. */
+  withoutStreamCount = 0;
   /** Whether the cluster has more queues than were listed. */
   isCut = false;
   error = null;
@@ -103,7 +103,7 @@ export class IdSearch {
     if (result.gap === undefined) this.searchedCount += 1;
     else if (!this.gaps.some((gap) => gap.queue === queue)) this.gaps.push({ queue, reason: result.gap });
     if (result.match !== undefined) this.matches.push({ queue, ...result.match });
-    if (result.isForgetful) this.forgetfulCount += 1;
+    if (result.lacksStream) this.withoutStreamCount += 1;
     this.#onProgress();
   }
 }

@@ -10,12 +10,16 @@ import { RecordScan } from "../search/record-scan.js";
 /** The steps through finished jobs grow, and this many reach back some 40,000 jobs. The queue's own tab searches further. */
 const FINISHED_STEPS_MAX = 6;
 
-/** Returns `{ match?, gap?, isForgetful? }`. The finished jobs come last, so that a job that ends meanwhile is not missed. */
+/** Returns `{ match?, gap?, lacksStream? }`. The finished jobs come last, so that a job that ends meanwhile is not missed. */
 export async function searchQueue(queue, id, signal) {
   const { ref, finishedJobs: stream = null } = await lookUpId(queue, id, signal);
   const match = ref === null ? null : await findMatch(queue, ref, signal);
-  if (match !== null) return { match: { ...match, isInTab: match.state !== "done" || (stream !== null && !match.isInDoubt) } };
-  if (stream === null) return { isForgetful: true };
+  if (match !== null) {
+    // A kept job may be missing from the stream, which may have been set later, or be denied to the token.
+    const isInStream = stream !== null && !match.isInDoubt && !match.isKept;
+    return { match: { ...match, isInTab: match.state !== "done" || isInStream } };
+  }
+  if (stream === null) return { lacksStream: true };
   const where = [equals("id", id), '.outcome != "duplicate"'];
   const result = await searchFinished(new FinishedScan({ stream, queue, filter: { where } }), signal);
   return result.match?.outcome === "dead" ? { match: await followDeath(queue, result.match, signal) } : result;
@@ -41,8 +45,8 @@ export async function searchReference(queue, ref, signal) {
 
 /** Returns null if the queue has no such job. */
 async function findMatch(queue, ref, signal) {
-  const { state, outcome, absence } = await findJobOrAbsence(queue, ref, signal);
-  return absence === "not found" ? null : { ref, state, outcome, isInDoubt: absence === "in doubt" };
+  const { state, outcome, absence, isKept } = await findJobOrAbsence(queue, ref, signal);
+  return absence === "not found" ? null : { ref, state, outcome, isKept, isInDoubt: absence === "in doubt" };
 }
 
 async function searchFinished(scan, signal) {

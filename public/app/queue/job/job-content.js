@@ -81,6 +81,7 @@ function mayHaveOutput(job) {
 
 function describeMissingBody(job) {
   if (job.payload !== undefined) return `The body is a ${previewOf(job)}.`;
+  if (job.isErased) return "The body was erased.";
   if (job.isBodyOmitted) return "The body was not kept.";
   return job.state === "done" && job.body === undefined ? "" : "The job has no body.";
 }

@@ -126,7 +126,7 @@ function factsOfUnfinished({ state, dueAt, deadAt, wait, call, children, hasMove
 }
 
 function factsOfEnd(job, nowMs) {
-  const { timestamp, startedAt, deadAt, endedAt, duplicateOf, takenBy, isBodyOmitted } = job;
+  const { timestamp, startedAt, deadAt, endedAt, duplicateOf, takenBy, isBodyOmitted, isErased } = job;
   const hasEnd = endedAt !== undefined;
   return [
     deadAt !== undefined && deadAt !== endedAt && `died ${formatMoment(deadAt, nowMs)}`,
@@ -135,7 +135,7 @@ function factsOfEnd(job, nowMs) {
     hasEnd && timestamp !== undefined && `${formatDuration(Math.max(0, endedAt - timestamp))} from send to end`,
     duplicateOf !== undefined && job.replacedBy === undefined && `duplicate of ${duplicateOf}`,
     takenBy !== undefined && `taken by ${takenBy}`,
-    isBodyOmitted && "its body was not kept",
+    isErased ? "erased" : isBodyOmitted && "its body was not kept",
   ];
 }
 

@@ -1,5 +1,6 @@
 /** Finds the queue and the reference of a job that a link or another job names. */
-import { findRefOfId, listQueues } from "../api.js";
+import { formatDuration } from "../../format.js";
+import { describeQueue, listQueues, lookUpId } from "../api.js";
 import { searchQueue } from "../find/queue-search.js";
 import { loadNameResolver, parseRef, refPrefixOf } from "../refs.js";
 
@@ -14,8 +15,8 @@ export async function locateJob(name, text, signal) {
   const isOwner = await loadOwnerTest(text, name, signal);
   if (isOwner(name)) return { name, ref: text };
   // An id such as `shop-12-7-1798677346061` has the form of a reference. A lookup that fails must not hide another queue's job.
-  const [{ value: ref = null }] = await Promise.allSettled([findRefOfId(name, text, signal)]);
-  if (ref !== null) return { name, ref };
+  const [{ value: found }] = await Promise.allSettled([lookUpId(name, text, signal)]);
+  if (found?.ref) return { name, ref: found.ref };
   const owner = await findQueue(isOwner, signal);
   if (owner !== null) return { name: owner, ref: text };
   // The finished jobs come last, so that a link to a parent in another queue does not search them.
@@ -35,12 +36,17 @@ export async function findQueueOf(ref, likelyName, signal) {
 }
 
 async function locateById(name, id, signal) {
-  const { match, gap, isForgetful } = await searchQueue(name, id, signal);
+  const { match, gap, lacksStream } = await searchQueue(name, id, signal);
   if (parseRef(match?.ref ?? "") !== null) return { name, ref: match.ref };
   if (gap !== undefined)
     throw new MissingIdError(`Search the Finished tab for the id "${id}". The queue has no such job, but ${gap.replace(/\.$/, "")}.`);
-  const reason = isForgetful ? " The queue keeps no finished jobs, so one that was cancelled, or ended a while ago, is not found." : "";
+  const reason = lacksStream ? ` ${describeWhatIsForgotten(await describeQueue(name, signal))}` : "";
   throw new MissingIdError(`No job has the id "${id}".${reason}`);
+}
+
+function describeWhatIsForgotten(queue) {
+  if (!queue?.keepFinishedMs) return "The queue keeps no finished jobs, so one that was cancelled, or ended a while ago, is not found.";
+  return `The queue keeps a finished job for up to ${formatDuration(queue.keepFinishedMs)}, unless it was purged, discarded or erased.`;
 }
 
 /** Returns a function that tells whether the reference belongs to the queue of a name. */

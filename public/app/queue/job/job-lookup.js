@@ -1,4 +1,4 @@
-/** Follows one job. Each poll looks it up again until it is done. Its record among the finished jobs then adds the body and the result. */
+/** Follows one job. Each poll looks it up again until it is done. Its record among the finished jobs then adds what the queue has not kept. */
 import { isDenied, RequestError, UnreachableError } from "../../requests.js";
 import { findJobOrAbsence } from "../api.js";
 import { parseRef } from "../refs.js";
@@ -20,7 +20,7 @@ const RECENT_MS = 60_000;
 export function makeJobLookup({ name, ref, stream, redirect, render, signal }) {
   let place = null;
   let job = null;
-  /** What the job was sent with. The queue forgets that at the job's end, but the page goes on showing it. */
+  /** What the job was sent with. The queue may forget that at the job's end, but the page goes on showing it. */
   let sent = {};
   /** Stands in for the record of a death that this page has seen. */
   let seenDeath;
@@ -82,10 +82,12 @@ export function makeJobLookup({ name, ref, stream, redirect, render, signal }) {
     // The page reads the job's steps and output whenever it gets a new object.
     if (shown.job !== job || shown.record !== record) {
       const died = job?.state === "done" && deathOf(record ?? seenDeath, job);
-      shown = { job, record, merged: { ...(record ?? sent), ...job, ...died, ref: record?.ref ?? ref } };
+      const kept = job?.isKept && keptMembersOf(job);
+      shown = { job, record, merged: { ...(record ?? sent), ...job, ...kept, ...died, ref: record?.ref ?? ref } };
     }
     const isStreamDenied = isDenied(search?.error);
-    const isUnsure = !isStreamDenied && search?.jobs.length === 0 && (!search.scan.isDone || search.scan.omissions.length > 0);
+    const isUnsure =
+      !isStreamDenied && !job?.isKept && search?.jobs.length === 0 && (!search.scan.isDone || search.scan.omissions.length > 0);
     return {
       job: shown.merged,
       error: error ?? (isStreamDenied ? null : search?.error) ?? null,
@@ -95,6 +97,10 @@ export function makeJobLookup({ name, ref, stream, redirect, render, signal }) {
   };
   signal.addEventListener("abort", () => search?.stop());
   return { poll, content };
+}
+
+function keptMembersOf(job) {
+  return { ...sentMembersOf(job), isBodyOmitted: job.bodyOmitted === true };
 }
 
 function sentMembersOf(job) {

@@ -73,8 +73,8 @@ export function makeJobPage({ name, job: ref, died }, { listHref, onChanged, ref
     );
     notice.hidden = noticeText.textContent === "";
     showText(errorLine, errorLineOf(job));
-    offer.hidden = job.state !== "done" || job.absence !== undefined || (Boolean(queue.finishedJobs) && !isStreamDenied);
-    renderWhenChanged(offer, [queue.source, queue.finishedJobs], () => offerNodes(name, queue, refresh));
+    offer.hidden = job.state !== "done" || job.isKept || job.absence !== undefined || (Boolean(queue.finishedJobs) && !isStreamDenied);
+    renderWhenChanged(offer, [queue.source, queue.finishedJobs, queue.keepFinishedMs], () => offerNodes(name, queue, refresh));
     buttons.show(job, queue);
     content.show(job);
     details.show(job, parent.current());

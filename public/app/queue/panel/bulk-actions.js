@@ -46,7 +46,7 @@ const CANCEL = {
   request: REQUESTS.cancelJob,
   done: "Cancelled",
   submitLabel: "Remove the jobs",
-  text: "They are removed permanently, with their unfinished children. A job that has left this tab by its turn is left alone.",
+  text: "They end permanently, with their unfinished children. A job that has left this tab by its turn is left alone.",
   isDanger: true,
   warningFor: describeWorkflows,
   apply: changing("cancel"),
@@ -157,9 +157,9 @@ function labelOf(action, { count, matches }) {
   return length === 0 ? null : `${action.verb} ${formatCount(length)} matching`;
 }
 
-function confirm({ name, queue, action: { verb, submitLabel, text, isDanger } }, title, notes, submit) {
+function confirm({ name, queue, state, action: { verb, submitLabel, text, isDanger } }, title, notes, submit) {
   if (!isDanger) return openDialog({ title, content: [element("p", {}, text), ...notes], submitLabel: verb, submit });
-  const fields = [element("p", {}, WORKFLOW_TEXT), keptCopiesNote(queue), ...notes];
+  const fields = [element("p", {}, WORKFLOW_TEXT), keptCopiesNote(queue, { isCancel: state !== "dead" }), ...notes];
   return confirmByName({ title, name, noun: "queue", consequence: text, fields, submitLabel, submit });
 }
 

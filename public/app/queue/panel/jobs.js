@@ -9,12 +9,13 @@ import { element, renderWhenChanged, setText } from "../../dom.js";
 import { formatNumberOf } from "../../format.js";
 import { errorMessage, isDenied } from "../../requests.js";
 import { queueHref } from "../../routes.js";
-import { findRefOfId } from "../api.js";
+import { lookUpId } from "../api.js";
 import { makeGroupList, surveyErrors } from "../errors/group-list.js";
 import { openGroupView } from "../errors/group-view.js";
 import { parseRef } from "../refs.js";
 import { FOLLOWED_JOBS_MAX, FollowUp } from "../search/follow-up.js";
 import { adviceWithoutMatches, problemOf } from "../search/query.js";
+import { onlyIdOf } from "../search/query-parser.js";
 import { TabSearches } from "../search/tab-searches.js";
 import { makeBulkActions } from "./bulk-actions.js";
 import { offerNodes } from "./finished-offer.js";
@@ -96,7 +97,9 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     onSearch(text);
     if (text === "" || parseRef(text) !== null) return;
     const searchSignal = viewAbort.signal;
-    const ref = await findRefOfId(name, text, searchSignal).catch(() => null);
+    // Without a stream, the tab of finished jobs cannot search for `id:order-7`.
+    const id = (view === NO_VIEW ? onlyIdOf(text) : null) ?? text;
+    const { ref } = await lookUpId(name, id, searchSignal).catch(() => ({ ref: null }));
     if (ref !== null && !searchSignal.aborted && !visibility.isHidden) navigate(queueHref(name, { job: ref }));
   };
   /** The search or the count of errors that the tab shows. Finished jobs stay where they are, so their search does not count. */
@@ -171,7 +174,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     searchBar.show(content.search === survey || isQueryInvalid ? {} : content, route.search !== "");
     groupList.show(isDeadTab() ? (content.search ?? survey) : null, route);
     offer.hidden = state !== "done" || searches.stream !== null;
-    renderWhenChanged(offer, [queue.source, queue.finishedJobs], () => offerNodes(name, queue, refresh));
+    renderWhenChanged(offer, [queue.source, queue.finishedJobs, queue.keepFinishedMs], () => offerNodes(name, queue, refresh));
     setText(problem, error === null ? "" : errorMessage(error));
     empty.hidden = content.isLoading || content.jobs.length > 0 || isQueryInvalid;
     setText(empty, empty.hidden ? "" : emptyTextOf(content, state, route, queue));
@@ -264,14 +267,16 @@ function describeEmptyGroup({ ready, leased, delayed }) {
 }
 
 function emptyTextOf({ search, forward }, state, route, queue) {
-  const { historyMax, finishedJobs } = queue;
+  const { historyMax, finishedJobs, keepFinishedMs } = queue;
   if (route.error !== "") return describeEmptyGroup(queue);
-  if (route.search !== "" && search === undefined)
-    return "Only a reference, or the id of a job that has just ended, can find a finished job here.";
+  if (route.search !== "" && search === undefined) {
+    const which = keepFinishedMs > 0 ? "a kept job" : "a job that has just ended";
+    return `Only a reference, or the id of ${which}, can find a finished job here. Search then opens its page.`;
+  }
   if (route.search !== "") return `No job in this tab matches. ${adviceWithoutMatches(route.search)}`.trim();
   if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
   if (forward !== null) return "None in this part of the queue.";
   return state === "done" && historyMax === 0
-    ? "The queue remembers no finished jobs, because its history is turned off."
+    ? "The queue lists no finished jobs, because its history is turned off."
     : TABS[state].emptyText;
 }

@@ -53,3 +53,9 @@ function readText(text) {
 function unquote(text) {
   return WHOLE_STRING.test(text) ? text.slice(1, -1).replace(/\\(["\\])/g, "$1") : text;
 }
+
+/** Returns the id of a query such as `id:order-7`, or null if the query has anything else. */
+export function onlyIdOf(query) {
+  const { terms, conditions, text } = parseQuery(query);
+  return Object.keys(terms).join() === "id" && conditions.length === 0 && text === "" ? terms.id : null;
+}

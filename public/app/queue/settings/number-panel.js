@@ -19,8 +19,17 @@ export function countField(setting, label, hint = null) {
 
 /** A field in seconds, for a setting in milliseconds. `range` has its `min`, and perhaps a `max`, in seconds. */
 export function secondsField(setting, label, range, hint = null) {
-  const makeInput = (ms) => element("input", { type: "number", step: "any", required: true, value: ms / 1000, ...range });
-  return { setting, label, hint, makeInput, read: (input) => Math.round(1000 * input.valueAsNumber) };
+  return { setting, label, hint, ...durationInput(1000, range) };
+}
+
+/** Like `secondsField`, in hours. */
+export function hoursField(setting, label, range, hint = null) {
+  return { setting, label, hint, ...durationInput(3_600_000, range) };
+}
+
+function durationInput(unitMs, range) {
+  const makeInput = (ms) => element("input", { type: "number", step: "any", required: true, value: ms / unitMs, ...range });
+  return { makeInput, read: (input) => Math.round(unitMs * input.valueAsNumber) };
 }
 
 /** `refresh` reloads the queue. `describe` and `fieldsOf` take the queue's description. Returns `{ node, show(queue) }`. */

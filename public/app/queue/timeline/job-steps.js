@@ -1,4 +1,4 @@
-/** The timeline of a job's steps, sleeps, waits, signals, messages and calls. That of a finished job comes from the summary in its record. */
+/** The timeline of a job's steps, sleeps, waits, signals, messages and calls. A finished job that is not kept has at most a summary. */
 import { element, setText } from "../../dom.js";
 import { nodeNowMs } from "../../node-clock.js";
 import { errorMessage } from "../../requests.js";
@@ -12,7 +12,7 @@ const FAILURE_NOTE = "A failed step counts from the last end before it, even if 
 const INCOMPLETE_TEXT = "This timeline may be incomplete. It has only the steps that this page had read before the job ended.";
 
 /**
- * Returns `{ node, show(job) }`. For an unfinished job, `show` sends a request. A job without steps shows nothing.
+ * Returns `{ node, show(job) }`. For an unfinished or a kept job, `show` sends a request. A job without steps shows nothing.
  * `rerunFrom` gets a dead job, and the name of the step whose button the user has clicked.
  */
 export function makeTimeline(name, rerunFrom, signal) {
@@ -65,33 +65,46 @@ export function makeTimeline(name, rerunFrom, signal) {
   };
   const render = () => {
     const isDone = job.state === "done";
-    // The queue drops the steps at the job's end, and there may be no record with their summary.
-    const isLeftOver = isDone && !job.summary?.length && !live.isEmpty;
-    const list = isDone && !isLeftOver ? summaryList() : live;
-    const hasFailed = !isDone && readError !== null;
+    const showsKept = hasKeptSteps(job) && next > 0;
+    // The queue drops the steps of a job that it does not keep, and there may be no record with their summary.
+    const isLeftOver = isDone && !showsKept && !job.summary?.length && next > 0;
+    const list = isDone && !showsKept && !isLeftOver ? summaryList() : live;
+    const hasFailed = (!isDone || hasKeptSteps(job)) && readError !== null;
+    const showsSummary = list !== live && job.summary?.length > 0;
+    const areStepsOmitted = job.isKept && !showsSummary ? job.stepsOmitted : job.areStepsOmitted;
     if (chart.firstChild !== list.node) chart.replaceChildren(list.node);
-    list.show(isLeftOver ? { ...job, endedAt: job.endedAt ?? lastUnfinishedMs, areStepsOmitted: true } : job, nodeNowMs());
+    list.show(
+      isLeftOver ? { ...job, endedAt: job.endedAt ?? lastUnfinishedMs, areStepsOmitted: true } : { ...job, areStepsOmitted },
+      nodeNowMs(),
+    );
     list.offerRerun(job.state === "dead" ? (step) => rerunFrom(job, step) : null);
-    setText(omission, isLeftOver ? INCOMPLETE_TEXT : describeOmission(job));
+    setText(omission, isLeftOver ? INCOMPLETE_TEXT : describeOmission(areStepsOmitted, showsKept || showsSummary));
     setText(note, [list.hasBreaks && BREAK_NOTE, list.hasSteps && STEP_NOTE, list.hasFailure && FAILURE_NOTE].filter(Boolean).join(" "));
     setText(problem, hasFailed ? `The steps cannot be read: ${errorMessage(readError)}` : "");
-    node.hidden = list.isEmpty && !hasFailed && !job.areStepsOmitted;
+    node.hidden = list.isEmpty && !hasFailed && !areStepsOmitted;
   };
   const show = async (current) => {
     job = current;
-    if (job.state === "done") return render();
-    lastUnfinishedMs = nodeNowMs();
+    if (job.state !== "done") lastUnfinishedMs = nodeNowMs();
+    else if (!hasKeptSteps(job)) return render();
     if (isReading) return;
     isReading = true;
     const [{ reason = null }] = await Promise.allSettled([readNew(job.ref)]);
     isReading = false;
     readError = reason;
+    // No poll follows the job's end, so a read that began before it must be repeated.
+    if (job !== current && hasKeptSteps(job)) return show(job);
     render();
   };
   return { node, show };
 }
 
-function describeOmission({ areStepsOmitted, summary }) {
+/** The steps that the queue lists for a taken job are those of its taker. */
+function hasKeptSteps({ isKept, outcome }) {
+  return isKept === true && outcome !== "taken";
+}
+
+function describeOmission(areStepsOmitted, hasSomeSteps) {
   if (!areStepsOmitted) return "";
-  return summary.length === 0 ? "The job's steps were not kept." : "The job's later steps were not kept.";
+  return hasSomeSteps ? "The job's later steps were not kept." : "The job's steps were not kept.";
 }
