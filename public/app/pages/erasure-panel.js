@@ -43,7 +43,9 @@ export function makeErasurePanel() {
 }
 
 function describeProgress({ startedAtMs, milestone, keyCount, recordCount, reached = [] }) {
-  const start = `Started ${formatInstant(startedAtMs)} for ${formatNumberOf(keyCount, "key")}.`;
+  // An erasure that only follows another has no keys of its own.
+  const subject = keyCount === 0 ? "the copies of erased jobs" : formatNumberOf(keyCount, "key");
+  const start = `Started ${formatInstant(startedAtMs)} for ${subject}.`;
   if (milestone !== "started" && recordCount === 0 && reached.length === 0) return `${start} No record matched.`;
   const count = `${formatNumberOf(recordCount, "record")} erased${milestone === "started" ? " so far" : ""}.`;
   const copies = reached.length === 0 ? "" : ` Also reached: ${reached.join(", ")}.`;

@@ -215,7 +215,7 @@ describeInBrowser("kept jobs", () => {
   );
 
   test(
-    "an erasure names the kept job that it has reached, and the record of a job that it has ended says so",
+    "an erasure shows on the pages of the source, of the finished jobs and of a job that it has ended",
     async () => {
       const queue = await createQueue("private", { finishedJobs: "/private-ends", leaseMs: HOUR_MS });
       await queue.send("address", { key: "anna", id: "order-20" });
@@ -225,6 +225,8 @@ describeInBrowser("kept jobs", () => {
       await client.stream("/private").erase("anna", { until: "unreadable" });
       const page = await dashboard.open("#/streams/private");
       await page.getByText(/Also reached: .*finished job/).waitFor();
+      await visit(page, "#/streams/private-ends");
+      await page.getByText("for the copies of erased jobs. 1 record erased.").waitFor();
       await visit(page, "#/queues/private?tab=finished");
       await page.locator(".job", { hasText: "erased" }).getByRole("link").click();
       await section(page, "Body").getByText("The body was erased.").waitFor();
