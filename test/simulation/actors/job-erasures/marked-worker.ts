@@ -106,6 +106,8 @@ export class MarkedWorker extends JobErasureActor {
 
   async #succeed(delivery: Delivery): Promise<void> {
     if (delivery.hasOutput) await this.#report(delivery, "result");
+    // The stored result then decides how the job ends, even if it is cancelled or erased.
+    if (delivery.hasOutput && this.prng.chance(0.15)) return;
     delivery.run.maySucceed = true;
     await this.#settle({ ack: [delivery.receipt] });
   }
