@@ -29,7 +29,14 @@ import { commitAnywhere } from "./commit-anywhere.ts";
 import { keepOldValues } from "./compaction-faults.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
-import { eraseCopiesByKey, keepCopies, keepReadAhead, keepRecycledWalFiles, keepStrayTableFiles, keepTemporaryFiles } from "./erasure-faults.ts";
+import {
+  eraseCopiesByKey,
+  keepCopies,
+  keepReadAhead,
+  keepRecycledWalFiles,
+  keepStrayTableFiles,
+  keepTemporaryFiles,
+} from "./erasure-faults.ts";
 import { cancelFirstChild, forgetCalls, repeatEndings, skipGate, trimBeforeEnding } from "./family-faults.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";

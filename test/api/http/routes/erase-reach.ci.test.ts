@@ -26,7 +26,15 @@ test.each([["c2"], ['"c2"'], ['say "hi"\n'], ["\ufeffc2"]])("an erasure of %j re
   await using node = await MemoryNode.start({ auth: AUTH });
   const stream = new PicoClient({ url: node.pico, token: ROOT }).stream("/signups");
   await stream.create();
-  const keys = [key, JSON.stringify(key), JSON.stringify(JSON.stringify(key)), `'${key}'`, ` ${key}`, key.toUpperCase(), key.slice(1, -1) || "c"];
+  const keys = [
+    key,
+    JSON.stringify(key),
+    JSON.stringify(JSON.stringify(key)),
+    `'${key}'`,
+    ` ${key}`,
+    key.toUpperCase(),
+    key.slice(1, -1) || "c",
+  ];
   await stream.append(keys.map((each) => ({ key: each, body: "x" })));
   const search = async () => {
     const { records } = await ok(ROOT, `${node.pico}/_sys/search/signups?${new URLSearchParams({ key })}`);
