@@ -27,7 +27,9 @@ test("each kind of end has its outcome, before and after a crash", async () => {
   for (let run = 0; run < 2; run++) {
     const fates = await queue.fates(succeeded, duplicate, cancelled, discarded, purged, dead);
     expect(fates).toEqual(["succeeded", "duplicate", "cancelled", "cancelled", "purged", "dead"]);
-    expect(await queue.job(succeeded)).toEqual({ ref: succeeded, state: "done", outcome: "succeeded", endedAt, attempts: 2 });
+    const record = { seq: 2, timestamp: expect.any(Number), headers: [{ name: "pico-message-id", value: "a" }], body: "a" };
+    const ending = { outcome: "succeeded", startedAt: expect.any(Number), endedAt, attempts: 2 };
+    expect(await queue.job(succeeded)).toEqual({ ref: succeeded, state: "done", ...ending, ...record });
     expect(await queue.job(duplicate)).toMatchObject({ attempts: 0, duplicateOf: succeeded });
     expect(await queue.job(purged)).toEqual({ ref: purged, state: "done", outcome: "purged", endedAt });
     expect(await queue.history(1)).toEqual([discarded, cancelled, succeeded, duplicate]);

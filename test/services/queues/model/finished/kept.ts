@@ -6,7 +6,7 @@ const MARGIN_MS = 60_000;
 
 /** Returns "yes", "no" or "maybe". */
 export function isKept(queue, job) {
-  const isDeadLetter = "pico-dead-queue-id" in job.origin.headers;
+  const isDeadLetter = job.hasEndedDead || "pico-dead-queue-id" in job.origin.headers;
   if (job.end !== "succeeded" && (job.end !== "cancelled" || isDeadLetter)) return "no";
   if (!hasId(job) && !job.hasOutput && queue.steps.storedRecordsOf(job).length === 0) return "no";
   const leftMs = job.endedAtMs + queue.settings.keepFinishedMs - queue.world.nowMs;
