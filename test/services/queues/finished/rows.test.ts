@@ -82,6 +82,20 @@ test("a snapshot keeps the progress of a queue that a restore has taken back to 
   expect(loaded.rows).toEqual(storedRows);
 });
 
+test("the row of an erased job says so, also if its result has made it succeed, and after a load", () => {
+  const state = load();
+  const jobAt = (offset) => {
+    const origin = { segmentId: 2, offset, timestampMs: 900 };
+    return { position: { streamId: STREAM, offset }, origin, attempts: 1, hasOutput: false, ids: null };
+  };
+  endJobs(state, [jobAt(0), { ...jobAt(1), isErased: true }], "succeeded", 2000);
+  const loaded = load([textOf(state.takeChange(0))]);
+  expect(loaded.finished.rows.map(({ offset, isErased }) => [offset, isErased])).toEqual([
+    [0, undefined],
+    [1, true],
+  ]);
+});
+
 test("only a queue with the setting stores anything about it", () => {
   const state = load([], null);
   succeed(state, 3, "busy");

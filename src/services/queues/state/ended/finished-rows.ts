@@ -314,6 +314,7 @@ function merge(last: FinishedRow, row: FinishedRow): void {
 /** Whether the two rows agree in everything but their positions. */
 function haveEndedAlike(last: FinishedRow, row: FinishedRow): boolean {
   if (last.kind !== row.kind || last.streamId !== row.streamId || last.outcome !== row.outcome) return false;
+  if (last.isErased !== row.isErased) return false;
   if (last.endedAtMs !== row.endedAtMs || last.startedAtMs !== row.startedAtMs || last.attempts !== row.attempts) return false;
   return last.error === row.error && last.failedStep === row.failedStep && last.duplicateOf === row.duplicateOf;
 }
