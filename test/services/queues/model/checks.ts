@@ -34,7 +34,8 @@ export async function checkLookup(api, queue, job) {
   const kept = isKept(queue, ended);
   const isShownAsKept = state === "done" && found.seq !== undefined;
   // A queue that is created again takes the copies of its predecessor's jobs for new ones, and may find them by their first references.
-  if (state === "done" && kept !== "maybe" && !queue.hasOldCopies) expectEqual("whether a job is kept", subject, isShownAsKept, kept === "yes");
+  if (state === "done" && kept !== "maybe" && !queue.hasOldCopies)
+    expectEqual("whether a job is kept", subject, isShownAsKept, kept === "yes");
   if (isShownAsKept) {
     const error = found.outcome === "succeeded" ? found.error : undefined;
     return expectEqual("the lookup of a kept job", subject, [found.outcome, found.body, error], [ended.end, job.origin.body, undefined]);

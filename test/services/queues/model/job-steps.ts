@@ -46,7 +46,12 @@ export async function checkSteps(api, queue, job) {
   // The link from a duplicate to its original can be forgotten once that has ended.
   const mayLackSteps = kept === "maybe" || job.end === "duplicate";
   const isShownAsKept = kept !== "no" && (found.length > 0 || !mayLackSteps);
-  expectEqual(law, `${job.name} in "${queue.name}"`, found, isShownAsKept ? queue.steps.storedRecordsOf(ended) : queue.steps.recordsOf(job));
+  expectEqual(
+    law,
+    `${job.name} in "${queue.name}"`,
+    found,
+    isShownAsKept ? queue.steps.storedRecordsOf(ended) : queue.steps.recordsOf(job),
+  );
 }
 
 /** `found` is the job's lookup. A queue learns what a job waits for from its worker's requests. */

@@ -9,8 +9,8 @@ import { MemoryNode } from "../../../../support/memory-node.ts";
 import { AUTH, issue, ok, ROOT, send } from "../../../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { JobRequests } from "../../job-requests.ts";
-import { NEW_WORKER } from "../../workflows/steps/failing-jobs.ts";
 import { Taker } from "../../workflows/messages/takers.ts";
+import { NEW_WORKER } from "../../workflows/steps/failing-jobs.ts";
 import { DAY_MS } from "./keeping.ts";
 
 /** The queue's state remembers nothing about a job that has ended. */
