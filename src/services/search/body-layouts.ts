@@ -29,6 +29,12 @@ const LAYOUTS_MAX = 8;
 const SAMPLE_INTERVAL = 16;
 /** Trying the layouts only costs time if bodies vary too much. So it ends once misses are ahead of matches by this many. */
 const EXCESS_MISSES_MAX = 512;
+/**
+ * A pattern that fails near the end of a body takes longer than the finder does. So the layouts are also given up once those that failed
+ * have been tried on this many characters more than the matches make up for.
+ */
+const EXCESS_LENGTH_MAX = 128 * KIB;
+const FAILURES_PER_MATCH = 2;
 
 /** For each condition, the positions in a body at which its values start. */
 export type ValueStarts = readonly (readonly number[])[];
@@ -50,22 +56,31 @@ export class BodyLayouts {
   readonly #sampledSources = new Set<string>();
   #missCount = 0;
   #excessMisses = 0;
+  #excessLength = 0;
 
   /** With `hasIndexes`, a path may name an item of an array. The length of every array is then part of a layout. */
   constructor(private readonly hasIndexes: boolean) {}
 
   /** Whether `learn` should get the body that has just matched no layout. */
   get needsSample(): boolean {
-    return this.#missCount % SAMPLE_INTERVAL === 0 && this.#layouts.length < LAYOUTS_MAX && this.#excessMisses < EXCESS_MISSES_MAX;
+    return this.#missCount % SAMPLE_INTERVAL === 0 && this.#layouts.length < LAYOUTS_MAX && !this.#isGivenUp;
+  }
+
+  get #isGivenUp(): boolean {
+    return this.#excessMisses >= EXCESS_MISSES_MAX || this.#excessLength >= EXCESS_LENGTH_MAX;
   }
 
   match(body: string): LayoutMatch | null {
-    if (this.#excessMisses >= EXCESS_MISSES_MAX) return null;
+    if (this.#isGivenUp) return null;
     if (body.length <= BODY_LENGTH_MAX) {
       for (const { pattern, groups } of this.#layouts) {
         const captures = pattern.exec(body);
-        if (captures === null) continue;
+        if (captures === null) {
+          this.#excessLength += body.length;
+          continue;
+        }
         if (this.#excessMisses > 0) this.#excessMisses -= 1;
+        this.#excessLength = Math.max(0, this.#excessLength - FAILURES_PER_MATCH * body.length);
         return { captures, groups };
       }
     }

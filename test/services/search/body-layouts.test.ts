@@ -44,3 +44,15 @@ test("layouts are given up if most bodies match none", () => {
   expect(layouts.match('{"a":7}')).toBeNull();
   expect(layouts.needsSample).toBe(false);
 });
+
+test.each([
+  ["are given up if long bodies match only the last of many", 8, false],
+  ["are kept if long bodies match the second", 2, true],
+])("layouts %s", (_, layoutCount, isKept) => {
+  const layouts = new BodyLayouts(false);
+  for (let count = 0; count < 2 * layoutCount; count++) layouts.learn(`{"a":[1],"k${(count % layoutCount) + 1}":7}`, () => []);
+  const body = `{"a":[${"1,".repeat(1000)}1],"k${layoutCount}":7}`;
+  expect(layouts.match(body)).not.toBeNull();
+  for (let count = 0; count < 100; count++) layouts.match(body);
+  expect(layouts.match(body) !== null).toBe(isKept);
+});
