@@ -43,3 +43,8 @@ test("a large page is kept from the Snappy decoder whose memory never shrinks", 
   expect(decompressorsFor(sizes(FAST_SNAPPY_BYTES_MAX - 1)).SNAPPY).toBeFunction();
   expect(decompressorsFor(sizes(FAST_SNAPPY_BYTES_MAX)).SNAPPY).toBeUndefined();
 });
+
+test.each(["", "00"])("an empty Snappy page may have the bytes %j", (hex) => {
+  const { SNAPPY } = decompressorsFor({ compressed_page_size: hex.length / 2, uncompressed_page_size: 0 });
+  expect(SNAPPY(Uint8Array.fromHex(hex), 0)).toHaveLength(0);
+});

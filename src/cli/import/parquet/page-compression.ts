@@ -31,6 +31,8 @@ export function decompressorsFor(header: Pick<PageHeader, "compressed_page_size"
 }
 
 function decompressSnappyPage(bytes: Uint8Array, length: number): Uint8Array {
+  // An empty page may have no bytes at all, which is not valid Snappy.
+  if (length === 0 && bytes.length === 0) return bytes;
   try {
     return runInline(decompressSnappy(bytes, length));
   } catch (error) {
