@@ -138,6 +138,8 @@ describeInBrowser("roles", () => {
       const admin = await openWith(ROOT, "#/tokens");
       await admin.getByRole("button", { name: "Issue token" }).click();
       await admin.getByLabel("Id", { exact: true }).fill("support");
+      await admin.getByLabel("Role").selectOption("Operator");
+      await admin.getByText("erases no keys").waitFor();
       await admin.getByLabel("Role").selectOption("Viewer");
       await admin.getByLabel("Streams", { exact: true }).fill("/shared/mail");
       await admin.getByRole("button", { name: "Review" }).click();
