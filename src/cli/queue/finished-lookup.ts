@@ -1,7 +1,7 @@
 /** Completes what a queue knows of a job that is done. A command does not fail for this, because its token may not read the stream. */
 import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { JobStatus } from "../../client/queue/job.ts";
-import { parseRef } from "../../wire/jobs.ts";
+import { formatRef, parseRef } from "../../wire/jobs.ts";
 import { describeError } from "../framework/format-error.ts";
 import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
@@ -53,6 +53,12 @@ async function findLatest(self: ProgramProcess, { settings }: OpenQueue, stream:
     const where = [`.${field} = ${JSON.stringify(value)}`];
     return latestOf(searchFinishedJobs(self, settings, { stream, where, sinceMs: Math.max(0, earliestMs - CLOCK_SKEW_MS) }));
   };
+  const keptRef = keptRefOf(status);
+  if (keptRef !== ref) {
+    printNote(self, `the job was redriven as ${keptRef}`);
+    const moved = await find("ref", keptRef, endedAtMs);
+    return moved && { ...moved, ref };
+  }
   const own = await find("ref", ref, outcome === "succeeded" ? endedAtMs : parseRef(ref)?.timestampMs);
   if (own?.outcome !== "dead") return own;
   if (outcome !== undefined) return outcome === "succeeded" ? null : own;
@@ -61,6 +67,13 @@ async function findLatest(self: ProgramProcess, { settings }: OpenQueue, stream:
   const lastRef = movedTo ?? copy?.ref ?? ref;
   if (lastRef !== ref) printNote(self, `the job was redriven as ${lastRef}`);
   return { ...(copy ?? own), ref };
+}
+
+/** Returns the reference under which a kept job has ended, which is another if a redrive has moved it. */
+function keptRefOf({ ref, message }: JobStatus): string {
+  const prefix = parseRef(ref)?.prefix;
+  if (message === null || prefix === undefined) return ref;
+  return formatRef(prefix, { segmentId: message.segment ?? 0, offset: message.seq, timestampMs: message.timestampMs });
 }
 
 async function latestOf(endings: AsyncIterable<FinishedJob>): Promise<FinishedJob | null> {

@@ -323,7 +323,7 @@ export const QUEUE_ACTIONS: Actions = {
   },
   "search finished jobs": {
     async prepare(caller, scene) {
-      await queueOf(caller, scene).create({ finishedJobs: `${scene.stream}/finished` });
+      await queueOf(caller, scene).create({ finishedJobs: `${scene.stream}/finished`, keepFinishedMs: 0 });
       await killJob(caller, scene);
     },
     ways: {
