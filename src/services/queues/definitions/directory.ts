@@ -3,7 +3,8 @@
  * two parts of a stream's metadata are used:
  * - The content type of a queue's hidden stream names the queue's source. So a token can be checked, and the queues that share a source can
  *   be found.
- * - Options say whether a queue must run without a request, and which queues append dead letters to which streams.
+ * - Options say whether a queue must run without a request, and which queues append dead letters or finished jobs to which
+ *   streams.
  */
 
 import { queueStreamType, sourceOfQueueStreamType } from "../../../domain/queue-stream-type.ts";
@@ -13,6 +14,7 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { Erasure } from "../../../metadata/state/erasure.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import { queueStreamName } from "./queue-service.ts";
 
 const SENDER_OPTION_PREFIX = "deadLettersOf:";
 
@@ -59,6 +61,19 @@ export function recordedDeadLettersOf(view: View, { settings }: StreamEntry): st
   const streamId = settings.options?.[DEAD_STREAM_OPTION];
   const entry = typeof streamId === "number" ? liveEntry(view, streamId) : null;
   return entry === null ? null : scopeNameOf(view, entry);
+}
+
+/** An option of a queue's hidden stream: the value of its setting `finishedJobs` (`finished/target-option.ts`). */
+export const FINISHED_JOBS_OPTION = "finishedJobs";
+
+export function recordedFinishedJobsOf({ settings }: StreamEntry): string | null {
+  const name = settings.options?.[FINISHED_JOBS_OPTION];
+  return typeof name === "string" ? name : null;
+}
+
+/** Returns the hidden streams of the queues that append their finished jobs to the stream or topic. */
+export function finishedJobSenders(view: View, name: string): StreamEntry[] {
+  return view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY).filter((queue) => recordedFinishedJobsOf(queue) === name);
 }
 
 /** Returns the hidden streams of the queues that have this source. */

@@ -1,6 +1,4 @@
 /** What must precede a request for an erasure: the checks of the streams that it would go on to, and the append of late copies. */
-import { queueOfFinishedJob } from "../../../domain/copy-origins.ts";
-import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { deletedSourcesOf } from "../../../metadata/apply/erased-streams.ts";
 import { supports } from "../../../metadata/commands/features.ts";
@@ -11,12 +9,12 @@ import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { isProtectedName, protectedError } from "../../streams/protection.ts";
-import { deadLetterSenders } from "../definitions/directory.ts";
+import { deadLetterSenders, finishedJobSenders } from "../definitions/directory.ts";
 import { queueStreamName } from "../definitions/queue-service.ts";
 import { headerText } from "../definitions/record-headers.ts";
 import { type CopyStreamCalls, findCopyStreams } from "./copy-streams.ts";
 
-/** This many of a stream's latest records are read, to see which queues are appending to it. */
+/** This many of a stream's latest records are read, to see which queues have just begun to append dead letters to it. */
 const LATEST_RECORDS = 100;
 
 interface PreparationDeps {
@@ -74,17 +72,14 @@ async function requireErasableCopies(
 /** Returns the ids of the queues that may be appending dead letters or finished jobs to the stream or topic. */
 async function findSenders({ view, cluster }: PreparationDeps, name: string): Promise<Set<number>> {
   const queueIds = new Set(streamsOf(view, name).flatMap(deadLetterSenders));
-  // The stream's options name neither a queue that has just created it, nor those that append finished jobs.
+  for (const { streamId } of finishedJobSenders(view, name)) queueIds.add(streamId);
+  // The options of a stream of dead letters do not name a queue that has just created it.
   for (const [streamId, tail] of await cluster.requireTails(name)) {
     const { records } = await cluster.readRange(streamId, Math.max(0, tail - LATEST_RECORDS), tail);
-    for (const queue of new Set(records.flatMap((record) => queueOf(record) ?? []))) {
+    for (const queue of new Set(records.flatMap((record) => headerText(record, DEAD_LETTER_HEADERS.queue) ?? []))) {
       const sender = view.streamByName(queueStreamName(queue));
       if (sender !== null) queueIds.add(sender.streamId);
     }
   }
   return queueIds;
-}
-
-function queueOf(record: StoredRecord): string | null {
-  return headerText(record, DEAD_LETTER_HEADERS.queue) ?? queueOfFinishedJob(record);
 }

@@ -1,9 +1,10 @@
 /** Erases a key from a queue's source, and follows the erasure on a manual clock. */
-import { spyOn } from "bun:test";
+import { expect, spyOn } from "bun:test";
 import { tableExportOf } from "../../../../src/metadata/apply/table-scope.ts";
 import { ErasedJobRemoval } from "../../../../src/services/queues/service/erased-job-removal.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../../src/wire/queue-settings.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { holdersOf } from "../../erasure/stored-bytes.ts";
 import { JobRequests } from "../job-requests.ts";
 import { bodiesOf } from "../queue-requests.ts";
 
@@ -66,4 +67,31 @@ export function untilTrimmed({ cluster, node, source }: JobRequests): Promise<vo
     const { headers } = await fetch(node.url + source, { method: "HEAD" });
     return Number(headers.get("pico-start-seq")) > 0 && headers.get("pico-start-seq") === headers.get("pico-next-seq");
   });
+}
+
+export function statusOf({ cluster, node, source }: JobRequests) {
+  return cluster.during(node.core.erasures.status(source));
+}
+
+/** Leaves out the places that every erasure names. */
+export async function unreachedOf(queue: JobRequests): Promise<string[]> {
+  return (await statusOf(queue)).unreached.filter((place) => !/backups|bucket|Postgres/.test(place));
+}
+
+export async function expectBytesGone(queue: JobRequests): Promise<void> {
+  const { cluster, node } = queue;
+  for (let round = 0; round < 60 && (await statusOf(queue)).milestone !== "gone"; round++) await cluster.clock.advance(5000);
+  expect(await statusOf(queue)).toMatchObject({ milestone: "gone" });
+  expect(await holdersOf(cluster, node.core, ERASED.body)).toEqual([]);
+}
+
+/** Returns the words that the tests use as bodies, however deep they are in finished jobs. */
+export async function wordsIn({ node }: JobRequests, stream: string): Promise<string[]> {
+  return (await node.records(stream)).flatMap(({ body }) => body.match(/secret|other|later|unrelated/) ?? []);
+}
+
+export async function postDone(queue: JobRequests, ...jobs: object[]): Promise<void> {
+  for (const job of jobs) await queue.post(job);
+  await queue.ackAll();
+  await queue.cluster.clock.advance(1000);
 }
