@@ -27,6 +27,10 @@ export const CopyFacts = struct({
   queuesWithParents: varint,
   /** The records, outputs and steps that may be of erased jobs and stay, mostly because their key or first source is unknown. */
   unattributedCount: varint,
+  /** The finished jobs that have an error, a result or steps, but no key, because their own records were gone when they ended. */
+  keylessRecordCount: varint,
+  /** The streams of copies that have exported files outside a table. */
+  exportedStreamCount: varint,
   /** The outputs that deleted queues have left as real streams. */
   leftOutputCount: varint,
   /** The streams of copies that were protected after the request. */

@@ -56,3 +56,10 @@ function plannedEndOf(progress: FileExport | OtherFiles | undefined): number {
 export function firstNeededOffset({ startOffset, files }: { readonly startOffset: number; readonly files?: FileExport }): number {
   return files === undefined || files.format === null ? startOffset : Math.min(startOffset, files.exportedOffset);
 }
+
+/** Whether the stream has exported files outside a table, or is about to. */
+export function hasPlainFiles(entry: { readonly files?: FileExport; readonly otherFiles?: OtherFiles }): boolean {
+  const progress = isTableProgress(entry) ? entry.otherFiles : entry.files;
+  const format = entry.files?.format ?? "iceberg";
+  return format !== "iceberg" || (progress !== undefined && (progress.fileCount > 0 || progress.plan !== null));
+}

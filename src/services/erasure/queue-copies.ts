@@ -15,7 +15,7 @@ export function listReached(copies: CopyFacts | null): string[] {
 
 export function listUnreachedInQueues(copies: CopyFacts): string[] {
   const { queuesWithChildren, queuesWithParents, queuesWithSchedules, queuesWithPausedKeys } = copies;
-  const { protectedStreamCount, unattributedCount, leftOutputCount } = copies;
+  const { protectedStreamCount, unattributedCount, keylessRecordCount, exportedStreamCount, leftOutputCount } = copies;
   const queues = (count: number): string => formatCount(count, "queue");
   return withoutEmpty([
     [
@@ -26,6 +26,15 @@ export function listUnreachedInQueues(copies: CopyFacts): string[] {
       unattributedCount,
       `${formatCount(unattributedCount, "item")} that queues cannot trace to a key and source, or cannot change; ` +
         "erase their streams of dead letters and finished jobs too, and discard old results",
+    ],
+    [
+      keylessRecordCount,
+      `the errors, results and steps of ${formatCount(keylessRecordCount, "finished job")} whose key was lost with the job's record; ` +
+        "trim the streams of finished jobs, or let those records expire",
+    ],
+    [
+      exportedStreamCount,
+      `the exported files of ${formatCount(exportedStreamCount, "stream")} of dead letters or finished jobs; delete or rewrite them`,
     ],
     [leftOutputCount, `the results of ${formatCount(leftOutputCount, "job")} of deleted queues; delete their streams, or let them expire`],
     [queuesWithChildren, `child jobs with another key or source, which ${queues(queuesWithChildren)} may have sent; erase those too`],

@@ -5,7 +5,7 @@
  * The record stays, with the value null, so the taker's replay finds all its steps at their offsets, and takes no other message instead.
  */
 import { MIB } from "../../../lib/units.ts";
-import { parseRef } from "../../../wire/jobs.ts";
+import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import type { StoredCopy } from "../results/storage/job-stream-eraser.ts";
 import type { JobStreamsContext } from "../results/storage/job-streams.ts";
 import { fromStepRecord, messageRefOf, toStepRecord } from "../workflows/steps/step-format.ts";
@@ -13,6 +13,14 @@ import type { StepStreams } from "../workflows/steps/step-streams.ts";
 import type { JobVerdicts } from "./job-verdicts.ts";
 
 const ERASED_VALUE = "null";
+
+/** Returns the message whose body is in this record of a job's steps, or null if there is none. */
+export function storedMessageOf(text: string): { readonly ref: string; readonly origin: JobOrigin } | null {
+  const ref = messageRefOf(text);
+  const origin = ref === null ? null : parseRef(ref);
+  if (ref === null || origin === null || fromStepRecord({ text, timestampMs: 0 }).value === ERASED_VALUE) return null;
+  return { ref, origin };
+}
 
 export class ErasedMessages {
   constructor(
@@ -39,10 +47,8 @@ export class ErasedMessages {
     const refs = new Set<string>();
     if (this.context.state.totals.taken === undefined) return refs;
     for await (const text of steps.texts() ?? this.#read(steps.name)) {
-      const ref = messageRefOf(text);
-      const origin = ref === null ? null : parseRef(ref);
-      if (ref === null || origin === null || fromStepRecord({ text, timestampMs: 0 }).value === ERASED_VALUE) continue;
-      if ((await this.verdicts.of(origin, steps.jobKey)) === "erased") refs.add(ref);
+      const message = storedMessageOf(text);
+      if (message !== null && (await this.verdicts.of(message.origin, steps.jobKey)) === "erased") refs.add(message.ref);
     }
     return refs;
   }

@@ -16,6 +16,7 @@ import type { CopyFacts } from "../../../metadata/commands/copied-sources.ts";
 import { ALL_OFFSETS, type FurtherErasure } from "../../../metadata/commands/erasure-commands.ts";
 import { isProtected } from "../../../metadata/commands/stream-options.ts";
 import { isHiddenStream } from "../../../metadata/state/entries.ts";
+import { hasPlainFiles } from "../../../metadata/state/file-export.ts";
 import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
@@ -133,7 +134,7 @@ export class RemainsPlan {
     return { searched, count };
   }
 
-  #finish(searched: readonly SearchedStream[], { counts, unattributedCount }: CopyCount): Remains {
+  #finish(searched: readonly SearchedStream[], { counts, unattributedCount, keylessCount }: CopyCount): Remains {
     // The source has just been searched, and seldom has a copy beyond the ends.
     const wanted = searched.filter(({ kind }) => kind !== "moved" || counts.moved > 0);
     const erasable = wanted.filter(({ name }) => !this.#isProtected(name));
@@ -160,6 +161,8 @@ export class RemainsPlan {
         queuesWithChildren: sum(({ hasChildren }) => hasChildren),
         queuesWithParents: sum(({ hasParents }) => hasParents),
         unattributedCount: unattributedCount + sum(({ unreachedCount }) => unreachedCount),
+        keylessRecordCount: keylessCount,
+        exportedStreamCount: searched.filter(({ name, kind }) => kind !== "moved" && streamsOf(view, name).some(hasPlainFiles)).length,
         leftOutputCount: sources.reduce((total, name) => total + countOutputsOfDeletedQueues(view, name), 0),
         protectedStreamCount: wanted.length - erasable.length,
       },

@@ -1,9 +1,20 @@
 /** The copies that an erasure cannot find by a queue's present settings, or by the latest records of a stream. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
+import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { Family } from "../workflows/children/family.ts";
-import { ERASED, erase, expectBytesGone, NO_JOBS, OTHER, postDead, unreachedOf, wordsIn } from "./erasing.ts";
+import { Taker } from "../workflows/messages/takers.ts";
+import { createSibling, ERASED, erase, expectBytesGone, NO_JOBS, OTHER, postDead, postDone, unreachedOf, wordsIn } from "./erasing.ts";
+
+/** Until the result is disposed of, finished jobs are written as in release 0.11.0. */
+function withoutOrigins() {
+  const { append } = ClusterStreams.prototype;
+  return spyOn(ClusterStreams.prototype, "append").mockImplementation(function (name, records, ...others) {
+    const old = records.map((record) => ({ ...record, headers: record.headers.filter((header) => header.name !== "pico-origins") }));
+    return append.call(this, name, name === "/finished" ? old : records, ...others);
+  });
+}
 
 describe("an erasure of a stream of finished jobs", () => {
   test.each(["created", "changed"])("includes the first job of a queue that was %s to append there, and names its source", async (how) => {
@@ -47,5 +58,60 @@ describe("an erasure of a source removes", () => {
     await erase(queue);
     expect(await queue.describe()).toMatchObject(NO_JOBS);
     await expectBytesGone(queue);
+  });
+});
+
+describe("an erasure of a source names", () => {
+  test("the finished jobs that release 0.11.0 has written for a queue that is deleted since", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
+    {
+      using _old = withoutOrigins();
+      await postDone(queue, ERASED, OTHER);
+    }
+    await cluster.during(queue.node.core.queues.delete(queue.name, true));
+    await erase(queue);
+    expect(await wordsIn(queue, "/finished")).toEqual(["secret", "other"]);
+    expect(await unreachedOf(queue)).toEqual([expect.stringMatching(/^1 item /)]);
+  });
+
+  test("the error of a job whose record, and so its key, was lost before it ended", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
+    await queue.post({ ...ERASED, body: "1" });
+    await queue.settle({ retry: [{ receipt: (await queue.receiveOne()).receipt, error: ERASED.body, delayMs: 100_000 }] });
+    await queue.post({ ...OTHER, delayMs: 100_000 });
+    await queue.node.trim("/jobs", 2);
+    await cluster.clock.advance(20_000);
+    // Neither the lost job without an error, nor one that never had a key, may be the erased one.
+    await postDead(queue, { body: "unrelated" });
+    await erase(queue);
+    expect(await unreachedOf(queue)).toEqual([expect.stringContaining("1 finished job whose key was lost")]);
+  });
+
+  test("a kept job of another source that has taken an erased message, until its stream is erased too", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
+    await postDead(await createSibling(queue, "sibling", { deadLetters: "/failed" }), { ...ERASED, body: "0" });
+    const taker = await Taker.receive(await createSibling(queue, "failed", { ordered: true }));
+    await postDead(queue, { ...ERASED, body: JSON.stringify(ERASED.body) });
+    await taker.queue.describe();
+    expect(await taker.next("first")).toBe(ERASED.body);
+    await taker.ack();
+    await cluster.clock.advance(5000);
+    await erase(queue);
+    expect(await unreachedOf(queue)).toEqual([expect.stringMatching(/^1 item /)]);
+    await erase(taker.queue);
+    await expectBytesGone(taker.queue);
+  });
+
+  test("the plain files of a stream of copies", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster);
+    await queue.node.create("/finished", { "pico-files": "jsonl", "content-type": "application/json" });
+    await queue.call("PATCH", "", { finishedJobs: "/finished" });
+    await postDone(queue, ERASED);
+    await erase(queue);
+    expect(await unreachedOf(queue)).toEqual([expect.stringContaining("files of 1 stream")]);
   });
 });
