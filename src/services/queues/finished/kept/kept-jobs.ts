@@ -9,6 +9,7 @@
  * A result is not copied. It stays in the job's output, so it goes when that expires or is discarded.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
+import { unavailable } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
 import { isSameOrigin, type JobOrigin } from "../../../../wire/jobs.ts";
@@ -35,7 +36,7 @@ export class KeptJobs {
 
   constructor(
     private readonly context: QueueContext,
-    private readonly appender: { flush(): Promise<unknown> },
+    private readonly appender: { readonly failure: string | null; flush(): Promise<boolean> },
     private readonly index: KeptIndex,
   ) {}
 
@@ -58,8 +59,11 @@ export class KeptJobs {
   /** Returns the job that has ended last among those with this id. */
   async findById(id: string): Promise<KeptJob | null> {
     if (!this.context.state.keepsFinishedJobs) return null;
-    await this.appender.flush();
-    return (await this.#find(hashOfId(id), 0, ({ record }) => hasJobId(record, id)))?.job ?? null;
+    const hasAllEndings = await this.appender.flush();
+    const found = await this.#find(hashOfId(id), 0, ({ record }) => hasJobId(record, id));
+    if (found === null || hasAllEndings) return found?.job ?? null;
+    const reason = this.appender.failure ?? "the latest finished jobs are still being stored";
+    throw unavailable(`a later job with this id may have ended, and is not kept yet; use the job's reference, or try again: ${reason}`);
   }
 
   /** Returns null if the job is not kept. As before its end, a duplicate has the steps of its original, and a message those of its taker. */

@@ -174,6 +174,22 @@ describe("while the stream is down", () => {
   });
 });
 
+test("an id finds no earlier job while finishedJobs holds up a later one", async () => {
+  using stage = await Stage.start({ deduplicationMs: 0 });
+  await stage.run(job("first", { "pico-message-id": "a" }));
+  await stage.letAppend();
+  const recover = stage.failAppends();
+  await stage.run("plain");
+  await stage.letAppend();
+  await stage.run(job("second", { "pico-message-id": "a" }));
+  await expect(settled(stage.jobs.findKeptById("a"))).rejects.toMatchObject({ code: "unavailable" });
+  expect(await settled(stage.jobs.findKeptById("b"))).toBeNull();
+  recover();
+  await stage.advance(RETRY_MS);
+  await stage.letAppend();
+  expect(bodyOf(await settled(stage.jobs.findKeptById("a")))).toBe("second");
+});
+
 test("jobs that finishedJobs has held up are kept once that is turned off", async () => {
   using stage = await Stage.start();
   stage.failAppends();
