@@ -80,6 +80,14 @@ test("the history tells the outcome while the kept jobs cannot be read", async (
   expect(await queue.fates(ref)).toEqual(["succeeded"]);
 });
 
+test("the steps of an unfinished job are listed while the kept jobs cannot be read", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const ref = await queue.post({ id: "a" });
+  using _lookups = spyOn(KeptJobs.prototype, "listSteps").mockRejectedValue(unavailable("the owner is down"));
+  expect(await queue.call("GET", `/messages/${ref}/steps`)).toEqual({ steps: [], next: 0, more: false });
+});
+
 describe("the result of a kept job", () => {
   const WITHOUT_RESULT = { type: "removed", outcome: "succeeded" };
 
