@@ -9,6 +9,7 @@
  * A result is not copied. It stays in the job's output, so it goes when that expires or is discarded.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
+import { settlesWithin } from "../../../../lib/clock.ts";
 import { unavailable } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
@@ -24,6 +25,8 @@ import { listCopiedSteps } from "./kept-steps.ts";
 
 /** A page of the index gets its time from the owner of its stream, whose clock may be behind that of the source's owner. */
 const CLOCK_SKEW_MS = 60_000;
+/** Workers and monitors need a queue's description, so it does not wait for a failover of the kept jobs. */
+const OLDEST_WAIT_MS = 1000;
 
 interface Found {
   readonly job: KeptJob;
@@ -152,7 +155,9 @@ export class KeptJobs {
     if (stream === null) return undefined;
     const { streamId, startOffset } = stream;
     if (this.#oldest?.streamId !== streamId || this.#oldest.startOffset !== startOffset) {
-      const timestampMs = (await this.context.cluster.timestampsAt(new Map([[streamId, startOffset]]))).get(streamId);
+      const reading = this.context.cluster.timestampsAt(new Map([[streamId, startOffset]]));
+      if (!(await settlesWithin(this.context.clock, reading, OLDEST_WAIT_MS))) return undefined;
+      const timestampMs = (await reading).get(streamId);
       if (timestampMs === undefined) return undefined;
       this.#oldest = { streamId, startOffset, timestampMs };
     }

@@ -163,6 +163,22 @@ describe("while the stream is down", () => {
     expect([await keptBodies(stage), (await stage.describe()).stalled]).toEqual([["short"], null]);
   });
 
+  test("the description does not wait for it", async () => {
+    using stage = await startKeeping();
+    await stage.run(withId("a"));
+    await keptBodies(stage);
+    const { streamId } = stage.entryOf(keptStreamName(queueIdOf(stage)));
+    const { cluster } = stage.node;
+    const timestampsAt = cluster.timestampsAt.bind(cluster);
+    using _reads = spyOn(cluster, "timestampsAt").mockImplementation((offsets) =>
+      offsets.has(streamId) ? new Promise(() => {}) : timestampsAt(offsets),
+    );
+    const describing = stage.node.queues.describe("jobs");
+    await stage.letAppend();
+    await stage.advance(1000);
+    expect(await settled(describing)).toMatchObject({ succeeded: 1 });
+  });
+
   test("they are dropped before they fill the queue's memory", async () => {
     using stage = await Stage.start({ finishedJobs: null }, undefined, { budgets: { ...AMPLE_BUDGETS, queueEntries: 12 } });
     using _appends = failAppends(stage, keptStreamName(queueIdOf(stage)), DOWN);
