@@ -63,10 +63,13 @@ export class KeptJobs {
   async findById(id: string): Promise<KeptJob | null> {
     if (!this.context.state.keepsFinishedJobs) return null;
     const hasAllEndings = await this.appender.flush();
-    const found = await this.#find(hashOfId(id), 0, ({ record }) => hasJobId(record, id));
-    if (found === null || hasAllEndings) return found?.job ?? null;
-    const reason = this.appender.failure ?? "the latest finished jobs are still being stored";
-    throw unavailable(`a later job with this id may have ended, and is not kept yet; use the job's reference, or try again: ${reason}`);
+    for await (const { job } of this.#readCandidates(hashOfId(id), 0)) {
+      if (!hasJobId(job.record, id)) continue;
+      if (hasAllEndings) return job;
+      const reason = this.appender.failure ?? "the latest finished jobs are still being stored";
+      throw unavailable(`a later job with this id may have ended, and is not kept yet; use the job's reference, or try again: ${reason}`);
+    }
+    return null;
   }
 
   /** Returns null if the job is not kept. As before its end, a duplicate has the steps of its original, and a message those of its taker. */
@@ -83,20 +86,26 @@ export class KeptJobs {
     if (!state.keepsFinishedJobs) return null;
     // Clients that poll for the ends of their jobs would otherwise make each batch small.
     if (state.finished.mayHave(origin)) await this.appender.flush();
-    const isMatch = (job: KeptJob): boolean =>
-      isSameOrigin(job.origin, origin) || isSameOrigin(firstOriginOf(queue, job.record) ?? job.origin, origin);
-    return this.#find(hashOfOrigin(origin), origin.timestampMs - CLOCK_SKEW_MS, isMatch);
+    let moved: Found | null = null;
+    for await (const found of this.#readCandidates(hashOfOrigin(origin), origin.timestampMs - CLOCK_SKEW_MS)) {
+      if (isSameOrigin(found.job.origin, origin)) return found;
+      // Any sender can set the header with the first reference, so it counts only if no job has this origin itself.
+      if (isSameOrigin(firstOriginOf(queue, found.job.record) ?? found.job.origin, origin)) moved ??= found;
+    }
+    return moved;
   }
 
-  async #find(hash: number, sinceMs: number, isMatch: (job: KeptJob) => boolean): Promise<Found | null> {
+  /** Yields the jobs that may have a name with this hash, newest first. */
+  async *#readCandidates(hash: number, sinceMs: number): AsyncGenerator<Found> {
     const stream = this.#stream;
-    if (stream === null) return null;
+    if (stream === null) return;
     for await (const offset of this.index.findOffsets(stream, hash, sinceMs)) {
       const stored = await this.context.records.loadOne({ streamId: stream.streamId, offset });
       const job = stored === null ? null : this.#decode(stored);
-      if (stored !== null && job !== null && isMatch(job)) return job.endedAtMs < this.#expiredBeforeMs ? null : { job, stored };
+      if (stored === null || job === null) continue;
+      if (job.endedAtMs < this.#expiredBeforeMs) return;
+      yield { job, stored };
     }
-    return null;
   }
 
   /** If a rerun has replaced the job that took a message, the message leads to the replacement. */

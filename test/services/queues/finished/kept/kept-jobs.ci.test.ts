@@ -93,6 +93,14 @@ test("a redriven job is kept as it was sent", async () => {
   expect(bodyOf(await settled(stage.jobs.findKeptById("a")))).toBe("a");
 });
 
+test("a job that only claims another's reference as its first does not hide that job", async () => {
+  using stage = await startKeeping();
+  const ref = await runWorkflow(stage, "real", step("charge"));
+  await stage.run(job("forged", { "pico-message-id": "moved-1-2-3", "pico-first-ref": ref }));
+  expect(await keptBodies(stage)).toEqual(["real", "forged"]);
+  expect(bodyOf(await settled(stage.jobs.findKept(ref)))).toBe("real");
+});
+
 test("an id finds the job that has ended last", async () => {
   using stage = await startKeeping({ deduplicationMs: 0 });
   for (const body of ["first", "second"]) await stage.run(job(body, { "pico-message-id": "a" }));
