@@ -6,6 +6,7 @@
  * cover an offset that the stream of kept jobs has yet to assign, as one can after a restore. So `prepare` comes before each append.
  */
 import type { StoredRecord } from "../../../../engine/records/record.ts";
+import { ignorePicoError, isPicoError } from "../../../../lib/errors.ts";
 import { KIB } from "../../../../lib/units.ts";
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
 import type { QueueContext } from "../../core/context.ts";
@@ -18,6 +19,8 @@ const PAGE_JOBS = 2048;
 const PAGE_RECORD_BYTES = 1024 * KIB;
 /** The records that are indexed at a time if pages are missing. */
 const SCAN_OFFSETS = PAGE_OFFSETS_MAX / 8;
+/** A page that cannot be stored grows, and is tried again with each batch. It is given up at this size. */
+const UNSTORED_OFFSETS_MAX = PAGE_OFFSETS_MAX / 2;
 const PAGES_PER_READ = 32;
 /** A trim costs a command, so it waits until about this many pages are obsolete. */
 const TRIM_PAGES = 16;
@@ -56,8 +59,10 @@ export class KeptIndex {
     if (this.#open?.streamId === streamId && this.#open.page.to === tail) return;
     this.#open = null;
     let from = Math.max(stream.startOffset, await this.#findEnd(stream, tail));
-    for (; tail - from > SCAN_OFFSETS; from += SCAN_OFFSETS)
-      await this.#store(streamId, await this.#scan(streamId, from, from + SCAN_OFFSETS));
+    while (tail - from > SCAN_OFFSETS) {
+      const isStored = await this.#tryStore(streamId, await this.#scan(streamId, from, from + SCAN_OFFSETS));
+      from = isStored ? from + SCAN_OFFSETS : tail - SCAN_OFFSETS;
+    }
     // The size of those records is not known. Counting them as large stores the page with the next batch, so that no load reads them again.
     this.#open = { streamId, page: await this.#scan(streamId, from, tail), recordBytes: from < tail ? PAGE_RECORD_BYTES : 0 };
   }
@@ -80,17 +85,23 @@ export class KeptIndex {
     open.page.addPage(batch);
     open.recordBytes += recordBytes;
     if (open.page.to - open.page.from < PAGE_JOBS && open.recordBytes < PAGE_RECORD_BYTES) return;
-    // If the page cannot be stored, the next `prepare` builds it again.
-    this.#open = null;
-    await this.#store(stream.streamId, open.page);
+    const isStored = await this.#tryStore(stream.streamId, open.page);
+    if (!isStored && open.page.to - open.page.from < UNSTORED_OFFSETS_MAX) return;
     this.#open = { streamId: stream.streamId, page: new PageBuilder(open.page.to), recordBytes: 0 };
-    await this.#trim(stream);
+    if (isStored) await this.#trim(stream).catch(ignorePicoError);
   }
 
-  async #store(streamId: number, page: PageBuilder): Promise<void> {
+  /** A failure only makes lookups slower, so it must not hold up the jobs. */
+  async #tryStore(streamId: number, page: PageBuilder): Promise<boolean> {
     const name = keptIndexName(this.context.queueId);
-    await this.ensureStream(name);
-    await this.context.cluster.append(name, [{ key: null, headers: [], body: page.encode(streamId) }]);
+    try {
+      await this.ensureStream(name);
+      await this.context.cluster.append(name, [{ key: null, headers: [], body: page.encode(streamId) }]);
+      return true;
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      return false;
+    }
   }
 
   /** Removes the pages whose jobs have been trimmed before their time, for lack of space. Retention removes the others. */

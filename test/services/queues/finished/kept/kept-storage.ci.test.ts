@@ -65,6 +65,19 @@ describe("the index", () => {
     await expectFound(stage, refs, [0, 3000, 6999, 7000, 9999]);
   });
 
+  test("is not needed to keep jobs, also after a load", async () => {
+    using stage = await startKeeping();
+    const refusal = new PicoError("unavailable", "there is no room for another stream");
+    const refs = [];
+    for (const to of [10_000, 12_000]) {
+      using _appends = failAppends(stage, keptIndexName(queueIdOf(stage)), refusal);
+      refs.push(...(await runMany(stage, refs.length, to)));
+      expect((await stage.describe()).stalled).toBeNull();
+      await expectFound(stage, refs, [0, to - 1]);
+      await stage.crash();
+    }
+  });
+
   test("loses the pages of the jobs that have been trimmed", async () => {
     using stage = await startKeeping();
     const refs = await runMany(stage, 0, 36_000);
