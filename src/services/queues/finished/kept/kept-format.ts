@@ -1,7 +1,8 @@
 /**
  * The record of a kept job. Pure.
  *
- * It is the job's own record, with the same key, headers and body, so that keeping a job parses nothing. These headers follow the job's:
+ * It is the job's own record, with the same key, headers, body and event time, so that keeping a job parses nothing.
+ * These headers follow the job's:
  *
  * 1. If the job has a key, the header that tells an erasure where the job was sent (`originsHeaderOf`).
  * 2. If the job had steps, `pico-kept-steps`, which has one stored step (`workflows/steps/step-format.ts`) on each line.
@@ -45,7 +46,7 @@ type StoredEnding = [
 
 /** `row` says how the job has ended, which must be with a `KeptOutcome`. */
 export function toKeptRecord(source: string, { record, segmentId }: SentJob, row: FinishedRow, steps: CopiedSteps | undefined): NewRecord {
-  const { key, offset, timestampMs } = record;
+  const { key, offset, timestampMs, eventTimeMs } = record;
   const headers = headersThatFit(record.headers);
   if (key !== null) headers.push(originsHeaderOf(source, { segmentId: segmentId ?? 0, offset, timestampMs }, record));
   if (steps !== undefined) headers.push({ name: STEPS_HEADER, value: Buffer.from(steps.texts.join("\n")) });
@@ -55,7 +56,7 @@ export function toKeptRecord(source: string, { record, segmentId }: SentJob, row
   const position = `${segmentId},${offset},${timestampMs}`;
   const ending = `"${row.outcome}",${row.attempts},${row.startedAtMs},${row.endedAtMs}`;
   headers.push({ name: ENDING_HEADER, value: Buffer.from(`[${VERSION},${position},${ending}${formatDetails(row, steps, omitsBody)}]`) });
-  return { key, headers, body: omitsBody ? null : record.body };
+  return { key, headers, body: omitsBody ? null : record.body, eventTimeMs };
 }
 
 /** Returns a copy that leaves room for the added headers. The queue's own headers, such as the id, are the last to go. */
@@ -87,14 +88,14 @@ function formatDetails(
 }
 
 /** Returns null for a record of a later version. The job shares the record's memory. */
-export function fromKeptRecord({ key, headers, body }: StoredRecord): KeptJob | null {
+export function fromKeptRecord({ key, headers, body, eventTimeMs }: StoredRecord): KeptJob | null {
   const stored: StoredEnding = JSON.parse(utf8Decoder.decode(headers.at(-1)?.value ?? undefined));
   if (stored[0] !== VERSION) return null;
   const [, segmentId, offset, timestampMs, outcome, attempts, startedAtMs, endedAtMs, details = {}] = stored;
   const addedCount = 1 + (details.hasSteps === true ? 1 : 0) + (key === null ? 0 : 1);
   const origin: JobOrigin = { segmentId: segmentId ?? 0, offset, timestampMs };
   return {
-    record: { offset, timestampMs, key, headers: headers.slice(0, -addedCount), body },
+    record: { offset, timestampMs, key, headers: headers.slice(0, -addedCount), body, eventTimeMs },
     segmentId,
     origin,
     outcome,

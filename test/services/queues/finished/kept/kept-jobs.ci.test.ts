@@ -101,6 +101,12 @@ test("a job that only claims another's reference as its first does not hide that
   expect(bodyOf(await settled(stage.jobs.findKept(ref)))).toBe("real");
 });
 
+test("a job is kept with its event time", async () => {
+  using stage = await startKeeping();
+  await stage.run({ ...withId("a"), eventTimeMs: 1234 });
+  expect((await settled(stage.jobs.findKeptById("a"))).record.eventTimeMs).toBe(1234);
+});
+
 test("an id finds the job that has ended last", async () => {
   using stage = await startKeeping({ deduplicationMs: 0 });
   for (const body of ["first", "second"]) await stage.run(job(body, { "pico-message-id": "a" }));
