@@ -243,6 +243,7 @@ export class QueueAccess {
     const isNewQueue = before === null;
     const createsSource = isNewQueue && !exists(source);
     if (trim && before?.trim !== true && !createsSource) this.require("trim", source);
+    if (settings.keepFinishedMs < (before?.keepFinishedMs ?? 0)) this.requireAll(["trim"], source, "shorten keepFinishedMs");
     const createsDeadLetters = isNewQueue && deadLetters === defaultDeadLetters(source) && !exists(deadLetters);
     if (createsDeadLetters || deadLetters === before?.deadLetters) return;
     // A record's subject says who sent it, and a dead letter keeps that of its job. By choosing the stream, a token could put records there

@@ -145,6 +145,29 @@ test("neither a signed URL nor a token that may not view the queue sees a kept j
   }
 });
 
+describe("a shorter keepFinishedMs removes jobs, so it", () => {
+  test("needs the right to trim", async () => {
+    await using node = await MemoryNode.start({ auth: AUTH });
+    const queueWith = async (ops) => {
+      const token = await issue(node, { ops, audiences: ["pico"], streams: [{ prefix: "/" }] });
+      return new PicoClient({ url: node.pico, token }).queue("jobs");
+    };
+    const queue = await queueWith(["read", "create"]);
+    await queue.ensure({ keepFinishedMs: HOUR_MS });
+    await queue.ensure({ keepFinishedMs: DAY_MS });
+    await expect(queue.ensure({ keepFinishedMs: HOUR_MS })).rejects.toMatchObject({ code: "permission_denied" });
+    await (await queueWith(["read", "create", "trim"])).ensure({ keepFinishedMs: 0 });
+  });
+
+  test("is refused while the queue is protected", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { protected: true, keepFinishedMs: HOUR_MS });
+    await queue.call("PATCH", "", { keepFinishedMs: DAY_MS });
+    expect(await queue.errorOf("PATCH", "", { keepFinishedMs: 0 })).toContain("is protected");
+    expect(await queue.call("PATCH", "", { keepFinishedMs: 0, protected: false })).toMatchObject({ keepFinishedMs: 0 });
+  });
+});
+
 describe("while a node of the previous release is live", () => {
   async function start(cluster: PayloadCluster): Promise<JobRequests> {
     await cluster.start(2, COMMAND_VERSION - 1);
