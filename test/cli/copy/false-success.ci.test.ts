@@ -103,7 +103,7 @@ describe("--append of jobs", () => {
 
   test("names the dead letters and the settings that a deleted queue has not got back", async () => {
     await using site = await setUp();
-    await site.createQueue({ attemptsMax: 9, keyRateMax: 5, finishedJobs: "/finished" });
+    await site.createQueue({ attemptsMax: 9, keyRateMax: 5, keepFinishedMs: 0, finishedJobs: "/finished" });
     await site.send("dead");
     await site.rejectAll();
     await site.send("ready");
@@ -112,7 +112,9 @@ describe("--append of jobs", () => {
     await site.createQueue();
     const end = await site.copy(archive, "--append");
     expect(end.output).toContain("left out 1 dead letter of queue mail; to run them, copy /mail/dead");
-    expect(end).toMatchObject(succeeds("other settings in the backup: attemptsMax=9, keyRateMax=5, finishedJobs=/finished;"));
+    expect(end).toMatchObject(
+      succeeds("other settings in the backup: attemptsMax=9, keyRateMax=5, keepFinishedMs=0, finishedJobs=/finished;"),
+    );
   });
 
   test("keeps the priorities of jobs, and notes that their queue was fair", async () => {

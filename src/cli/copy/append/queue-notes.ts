@@ -23,6 +23,7 @@ const COMPARED_SETTINGS = [
   "fair",
   "keyRateMax",
   "keyRatePeriodMs",
+  "keepFinishedMs",
 ] as const;
 
 /** For a target that is not the backup's own stream. `here` are its queues, and `there` those of the backup. */
