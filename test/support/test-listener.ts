@@ -2,6 +2,8 @@
  * Serves a stream service through the real listeners of both protocols, on loopback. Options set the other dependencies, such
  * as the clock and the live-read limits.
  */
+import { BufferPool } from "../../src/lib/buffer-pool.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { createDurableStreamsListener } from "../../src/api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../../src/api/http/pico/listener.ts";
 import type { ProtocolContext, ProtocolSettings } from "../../src/api/http/pipeline/context.ts";
@@ -72,6 +74,7 @@ export function testContext(
     }),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,
+    buffers: new BufferPool(MIB, { fillsReleased: true }),
     access: "auth_off",
     isReady: () => true,
     appendTargets: () => null,
