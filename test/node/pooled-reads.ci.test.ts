@@ -137,6 +137,13 @@ describe.each([false, true])("with TLS: %p", (hasTls) => {
     180_000,
   );
 
+  test("a page of decoded records, which is encoded while it is sent, keeps its bytes", async () => {
+    const response = await fetch(`${node.http.pico}/c?decode=true&seq=0&bytes=${2 * MIB}`, { tls: { ca: authority.root } });
+    const bytes = concatBytes(BODY_DECODERS.json(await response.bytes()));
+    expect(bytes.length).toBeGreaterThan(MIB);
+    expect(Buffer.compare(bytes, written.c.subarray(0, bytes.length))).toBe(0);
+  }, 180_000);
+
   test("a reader of a whole topic gets the bytes of each partition", async () => {
     using fills = spyOn(Loan.prototype, "fill");
     const bodies = [[], []];
