@@ -37,7 +37,7 @@ export class CopyCount {
   readonly counts: Record<CopyKind, number> = { letters: 0, kept: 0, finished: 0, moved: 0 };
   /** The records with an erased key that stay, and may have bytes of an erased job: copies by release 0.11.0, and takers of messages. */
   unattributedCount = 0;
-  /** The finished jobs that may be erased ones, and have content but no key. */
+  /** The finished jobs that may be erased ones, and have no key, but the names of steps or, from release 0.11.0, an error or a result. */
   keylessCount = 0;
   readonly #ranges: CountedRange[] = [];
   readonly #matchers = new WeakMap<ErasedTarget, (record: CopyRecord) => boolean>();

@@ -14,46 +14,24 @@ import {
   createSibling,
   ERASED,
   erase,
+  expectBytesGone,
   followErasure,
   holdRemoval,
   NO_JOBS,
   OTHER,
   postDead,
+  postDone,
   startErasure,
+  statusOf,
+  unreachedOf,
   untilTrimmed,
   untilUnreadable,
   WITH_DEAD_LETTER_QUEUE,
+  wordsIn,
 } from "./erasing.ts";
 
 const LATER = { ...ERASED, body: "later" };
 const UNRELATED = { ...ERASED, body: "unrelated" };
-
-function statusOf({ cluster, node, source }: JobRequests) {
-  return cluster.during(node.core.erasures.status(source));
-}
-
-/** Leaves out the places that every erasure names. */
-async function unreachedOf(queue: JobRequests): Promise<string[]> {
-  return (await statusOf(queue)).unreached.filter((place) => !/backups|bucket|Postgres/.test(place));
-}
-
-async function expectBytesGone(queue: JobRequests): Promise<void> {
-  const { cluster, node } = queue;
-  for (let round = 0; round < 60 && (await statusOf(queue)).milestone !== "gone"; round++) await cluster.clock.advance(5000);
-  expect(await statusOf(queue)).toMatchObject({ milestone: "gone" });
-  expect(await holdersOf(cluster, node.core, ERASED.body)).toEqual([]);
-}
-
-/** Returns the words that the tests use as bodies, however deep they are in finished jobs. */
-async function wordsIn({ node }: JobRequests, stream: string): Promise<string[]> {
-  return (await node.records(stream)).flatMap(({ body }) => body.match(/secret|other|later|unrelated/) ?? []);
-}
-
-async function postDone(queue: JobRequests, ...jobs: object[]): Promise<void> {
-  for (const job of jobs) await queue.post(job);
-  await queue.ackAll();
-  await queue.cluster.clock.advance(1000);
-}
 
 /** Until the result is disposed of, dead letters are written as in release 0.11.0. */
 function withoutOrigins() {

@@ -44,6 +44,19 @@ describe("an erasure of a source removes", () => {
     await expectBytesGone(queue);
   });
 
+  test("the error of a job that was lost before it ended", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
+    await queue.post(ERASED);
+    await queue.settle({ retry: [{ receipt: (await queue.receiveOne()).receipt, error: ERASED.body, delayMs: 100_000 }] });
+    await queue.node.trim("/jobs", 1);
+    await cluster.clock.advance(20_000);
+    await erase(queue);
+    expect(await queue.eventsOf("/finished")).toMatchObject([{ outcome: "lost" }]);
+    expect(await unreachedOf(queue)).toEqual([]);
+    await expectBytesGone(queue);
+  });
+
   test("a parent and its children with the same key and source", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
@@ -75,16 +88,17 @@ describe("an erasure of a source names", () => {
     expect(await unreachedOf(queue)).toEqual([expect.stringMatching(/^1 item /)]);
   });
 
-  test("the error of a job whose record, and so its key, was lost before it ended", async () => {
+  test("the finished jobs that release 0.11.0 has written with an error but without their key", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
-    await queue.post({ ...ERASED, body: "1" });
-    await queue.settle({ retry: [{ receipt: (await queue.receiveOne()).receipt, error: ERASED.body, delayMs: 100_000 }] });
-    await queue.post({ ...OTHER, delayMs: 100_000 });
-    await queue.node.trim("/jobs", 2);
-    await cluster.clock.advance(20_000);
-    // Neither the lost job without an error, nor one that never had a key, may be the erased one.
-    await postDead(queue, { body: "unrelated" });
+    const ref = await queue.post(OTHER);
+    const lost = { queue: queue.name, ref, outcome: "lost", attempts: 1 };
+    const withError = { ...lost, error: ERASED.body };
+    const others = [lost, { ...withError, queue: "unrelated" }, { ...withError, outcome: "dead", body: "never had a key" }];
+    await queue.node.appendBatch(
+      "/finished",
+      [withError, ...others].map((job) => ({ body: JSON.stringify(job) })),
+    );
     await erase(queue);
     expect(await unreachedOf(queue)).toEqual([expect.stringContaining("1 finished job whose key was lost")]);
   });
