@@ -85,6 +85,9 @@ describe("in a cluster with auth", () => {
     await send("PUT", "/_sys/queues/jobs?update=true", { body: { source: "/orders", trim: true, protected: true } });
     expect(await send("DELETE", "/orders")).toBe(409);
     await send("PATCH", "/_streams/orders", { body: { protected: false } });
+    await send("PATCH", "/_sys/queues/jobs", { body: { keepFinishedMs: 1000 } });
+    await send("PATCH", "/_sys/queues/jobs", { body: { keepFinishedMs: 2000 } });
+    await send("PUT", "/_sys/queues/jobs?update=true", { body: { keepFinishedMs: 0 } });
     await send("POST", "/_sys/queues/jobs/purge", { body: { dead: true } });
     await send("POST", "/_sys/queues/jobs/purge");
     await send("POST", "/_sys/queues/jobs/discard-results", { body: { before: 1000 } });
@@ -98,6 +101,8 @@ describe("in a cluster with auth", () => {
       { act: "protect", name: "/orders" },
       { act: "trim_source", name: "jobs" },
       { act: "unprotect", name: "/orders" },
+      { act: "shorten_keep_finished", name: "jobs", detail: "to 1000 ms" },
+      { act: "shorten_keep_finished", name: "jobs", detail: "to 0 ms" },
       { act: "purge_dead_letters", name: "jobs" },
       { act: "purge_queue", name: "jobs" },
       { act: "discard_results", name: "jobs", detail: "before 1970-01-01T00:00:01.000Z" },

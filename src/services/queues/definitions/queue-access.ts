@@ -22,6 +22,7 @@ import {
 } from "../../auth/grant.ts";
 import { describeMatchers, describeOperations } from "../../auth/missing-rights.ts";
 import { outputDirectory } from "./output-streams.ts";
+import { shortensKeeping } from "./settings.ts";
 
 /**
  * What a request does to a queue. `inspect` shows its settings and counts, and is also allowed to a sender, which needs the name of the
@@ -243,7 +244,7 @@ export class QueueAccess {
     const isNewQueue = before === null;
     const createsSource = isNewQueue && !exists(source);
     if (trim && before?.trim !== true && !createsSource) this.require("trim", source);
-    if (settings.keepFinishedMs < (before?.keepFinishedMs ?? 0)) this.requireAll(["trim"], source, "shorten keepFinishedMs");
+    if (before !== null && shortensKeeping(before, settings)) this.requireAll(["trim"], source, "shorten keepFinishedMs");
     const createsDeadLetters = isNewQueue && deadLetters === defaultDeadLetters(source) && !exists(deadLetters);
     if (createsDeadLetters || deadLetters === before?.deadLetters) return;
     // A record's subject says who sent it, and a dead letter keeps that of its job. By choosing the stream, a token could put records there
