@@ -49,6 +49,17 @@ test("a cancel frees the id, which only the stream of finished jobs still knows"
   expect(await pico("job kept order-8")).toMatchObject({ exitCode: 1, output: "" });
 });
 
+test("a purged job in the stream of finished jobs comes before an earlier kept job with its id", async () => {
+  const queue = client.queue("purged");
+  await queue.create({ finishedJobs: "/purged/finished", deduplicationMs: 0 });
+  const kept = await queue.send(1, { id: "order-7" });
+  await queue.job(kept).cancel();
+  expect((await pico("job purged order-7")).output).toStartWith(`${kept}\tdone`);
+  const purged = await queue.send(2, { id: "order-7" });
+  await queue.purge();
+  expect((await pico("job purged order-7")).output).toStartWith(`${purged}\tdone`);
+});
+
 test("text in the form of a reference is searched as the id of a finished job, before it is refused as another queue's", async () => {
   const id = "shop-12-7-1798677346061";
   const queue = client.queue("shops");
