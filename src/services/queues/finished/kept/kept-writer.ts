@@ -25,7 +25,7 @@ const ENTRIES_SHARE_MAX = 1 / 4;
 export class KeptWriter {
   readonly index: KeptIndex;
   /** The monotonic time of the first failure since the last successful append, or null. */
-  #failingSinceMs: number | null = null;
+  failingSinceMs: number | null = null;
   #isFollowingSetting = false;
 
   constructor(
@@ -40,7 +40,7 @@ export class KeptWriter {
     if (batch.records.length === 0 || !this.context.state.keepsFinishedJobs) return;
     try {
       await this.#append(batch, producer);
-      this.#failingSinceMs = null;
+      this.failingSinceMs = null;
     } catch (error) {
       // After a restore, the stream may have a later batch, and so has this one too.
       if (isPicoError(error, "fenced")) return;
@@ -65,9 +65,9 @@ export class KeptWriter {
 
   #mayRetry(error: PicoError): boolean {
     const { clock, state } = this.context;
-    this.#failingSinceMs ??= clock.monotonicMs();
+    this.failingSinceMs ??= clock.monotonicMs();
     const hasRoom = state.finished.size < state.entriesMax * ENTRIES_SHARE_MAX;
-    return hasRoom && !isDiskFull(error) && clock.monotonicMs() - this.#failingSinceMs < RETRY_MS_MAX;
+    return hasRoom && !isDiskFull(error) && clock.monotonicMs() - this.failingSinceMs < RETRY_MS_MAX;
   }
 
   async #ensureStream(name: string): Promise<void> {

@@ -2,6 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { StateLog } from "../../../../../src/services/coordination/state-log.ts";
 import { mustRun } from "../../../../../src/services/queues/definitions/directory.ts";
+import { keptStreamName } from "../../../../../src/services/queues/definitions/kept-stream-names.ts";
 import { succeeded } from "../../model/api.ts";
 import { HOUR_MS, LEASE_GRACE_MS } from "../../model/set-ups.ts";
 import { deliveryOf, Stage, UNLOADED_UPKEEP_MS } from "./stage.ts";
@@ -110,6 +111,17 @@ test("a finished job is recorded and trimmed and loses its steps, after which th
   const loadCount = stage.loads.length;
   await stage.pass(2 * UNLOADED_UPKEEP_MS);
   expect(stage.loads.length).toBe(loadCount);
+});
+
+test("a job that cannot be kept is trimmed after a minute, although its queue is unloaded meanwhile", async () => {
+  using stage = await Stage.start();
+  const queue = await stage.create();
+  const job = await queue.start();
+  await queue.storeStep(job);
+  stage.node.failingAppends = { stream: keptStreamName(stage.node.core.metadata.view.streamByName("queue jobs").streamId) };
+  await queue.settle({ ack: [job.receipt] });
+  await stage.pass(80_000 + UNLOADED_UPKEEP_MS);
+  expect(stage.trimPointOf("/jobs")).toBe(1);
 });
 
 test("a dead letter that is trimmed loses its stream of steps", async () => {
