@@ -10,7 +10,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import type { QueueContext } from "../core/context.ts";
 import { tagsOf } from "../definitions/copied-sources.ts";
 import { deadLetterSenders, queuesOf, scopeNameOf, sourceOfQueue } from "../definitions/directory.ts";
-import { streamsOfDeletedQueues } from "./deleted-queues.ts";
+import { deletedQueueIdsOf, streamsOfDeletedQueues } from "./deleted-queues.ts";
 
 /** These have no response if the queue has been deleted. */
 export interface CopyStreamCalls {
@@ -58,15 +58,18 @@ export async function findCopyStreams(
 
 /** Returns the tags of the streams of dead letters to which only jobs of `source` have come, through any number of queues. */
 export function laterTagsOf(view: View, source: string, { letterStreams }: CopyStreams): string[] {
-  const sourcesOfSenders = (name: string): string[] =>
-    streamsOf(view, name)
-      .flatMap(deadLetterSenders)
-      .flatMap((senderId) => liveEntry(view, senderId) ?? [])
-      .map(sourceOfQueue);
+  const deletedSenders = new Map([source, ...letterStreams].flatMap((name) => deletedQueueIdsOf(view, name).map((id) => [id, name] as const)));
+  // Null stands for the source of any other deleted queue, whose letters may have been read.
+  const sourceOfSender = (senderId: number): string | null => {
+    const sender = liveEntry(view, senderId);
+    return sender === null ? (deletedSenders.get(senderId) ?? null) : sourceOfQueue(sender);
+  };
+  const sourcesOfSenders = (name: string): (string | null)[] => streamsOf(view, name).flatMap(deadLetterSenders).map(sourceOfSender);
   const names = new Set(letterStreams.filter((name) => name !== source && sourcesOfSenders(name).length > 0));
+  const isOtherSource = (name: string | null): boolean => name === null || (name !== source && !names.has(name));
   for (let previousCount = 0; names.size !== previousCount; ) {
     previousCount = names.size;
-    for (const name of names) if (sourcesOfSenders(name).some((each) => each !== source && !names.has(each))) names.delete(name);
+    for (const name of names) if (sourcesOfSenders(name).some(isOtherSource)) names.delete(name);
   }
   return [...names].flatMap((name) => tagsOf(view, name));
 }

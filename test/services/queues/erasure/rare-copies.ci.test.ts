@@ -75,6 +75,26 @@ describe("an erasure of a source removes", () => {
 });
 
 describe("an erasure of a source names", () => {
+  test("a result that may be of a deleted queue's dead letter, and leaves it", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
+    const unrelated = await createSibling(queue, "unrelated", { deadLetters: "/failed" });
+    const reader = await createSibling(queue, "failed", { keepFinishedMs: 0 });
+    await postDead(queue, OTHER);
+    await reader.ackAll();
+    await postDead(unrelated, { ...ERASED, body: "unrelated", output: true });
+    const { ref, receipt } = await reader.receiveOne();
+    const output = await reader.openOutput(ref);
+    await reader.call("POST", `/messages/${ref}/output`, { receipt, result: "unrelated" });
+    await reader.settle({ ack: [receipt] });
+    await cluster.clock.advance(10_000);
+    await cluster.during(queue.node.core.queues.delete(unrelated.name, true));
+    await queue.node.trim("/failed", 2);
+    await erase(queue);
+    expect(await wordsIn(queue, output)).toEqual(["unrelated"]);
+    expect(await unreachedOf(queue)).toEqual([expect.stringContaining("cannot trace to a key and source")]);
+  });
+
   test("the finished jobs that release 0.11.0 has written for a queue that is deleted since", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
