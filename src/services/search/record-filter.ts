@@ -1,4 +1,5 @@
 /** Decides whether a record matches a search. A filter is only ever compared, never run as code, and no character of it has a special meaning in a pattern. */
+import { spellingsOfKey } from "../../domain/key-spellings.ts";
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { equalBytes, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -93,7 +94,7 @@ function partsOf({ key, text = "", header, where }: FilterTerms): FilterParts {
     throw new PicoError("bad_request", `a search may have ${TERMS_MAX} conditions of ${TERM_CHARACTERS_MAX} characters; shorten it`);
   }
   // A string key that has a schema is decoded to JSON, with quotes.
-  const keys = key === undefined ? null : [key, JSON.stringify(key)].map((spelling) => utf8Encoder.encode(spelling));
+  const keys = key === undefined ? null : spellingsOfKey(utf8Encoder.encode(key));
   const headers = header.map((term) => {
     const [name = "", value] = term.split(/=(.*)/s);
     return { name, value: value === undefined ? null : utf8Encoder.encode(value) };
