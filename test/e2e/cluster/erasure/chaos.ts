@@ -1,6 +1,6 @@
 /**
  * Runs three nodes, and erases keys from a topic with a table again and again. Meanwhile writers go on, the topic is split and merged,
- * and nodes get `kill -9` at random moments.
+ * a queue runs each record as a job, and nodes get `kill -9` at random moments.
  *
  *   bun test/e2e/cluster/erasure/chaos.ts [--seconds N] [--seed N]
  *
@@ -10,6 +10,7 @@
 import { parseArgs } from "node:util";
 import { type ErasureMilestone, PicoClient, type PicoTopic, StreamError } from "../../../../src/client/index.ts";
 import { hasReached } from "../../../../src/client/pico/erasure.ts";
+import { JOB_HEADERS } from "../../../../src/wire/jobs.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { findMarkers } from "../../../support/marker-search.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
@@ -20,6 +21,7 @@ import { SEGMENTS_MAX } from "../topics/operator.ts";
 import { TopicRequests } from "../topics/topic-requests.ts";
 import { BucketCopy } from "./bucket-copy.ts";
 import { findErased, findMissing, Ledger } from "./ledger.ts";
+import { QueueCopies } from "./queue-copies.ts";
 
 const TOPIC = "/people";
 const WRITER_COUNT = 3;
@@ -30,6 +32,7 @@ const CALM_MS_MAX = 20_000;
 const RESHAPE_PAUSE_MS_MAX = 20_000;
 const POLL_MS = 100;
 const PROGRESS_MS_MAX = 10 * 60_000;
+const COPIES_MS_MAX = 60_000;
 const RETRY = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: PROGRESS_MS_MAX, pauseMsMax: 500 };
 
 class ErasureChaos {
@@ -37,7 +40,8 @@ class ErasureChaos {
   readonly #faults: NodeFaults;
   readonly #ledger = new Ledger();
   /** One for each node. */
-  readonly #topics: readonly PicoTopic[];
+  readonly #clients: readonly PicoClient[];
+  readonly #copies: QueueCopies;
   readonly #erased = new Set<string>();
   readonly #problems = { unreadable: [] as string[], gone: [] as string[], kept: [] as string[] };
   #erasureCount = 0;
@@ -46,13 +50,17 @@ class ErasureChaos {
   constructor(private readonly chaos: ChaosRun) {
     this.#random = new SeededRandom(chaos.seed);
     this.#faults = new NodeFaults(chaos.cluster, this.#random);
-    this.#topics = chaos.cluster.portsFrom(1).map((port) => new PicoClient({ url: `http://127.0.0.1:${port}`, retry: RETRY }).topic(TOPIC));
+    this.#clients = chaos.cluster.portsFrom(1).map((port) => new PicoClient({ url: `http://127.0.0.1:${port}`, retry: RETRY }));
+    this.#copies = new QueueCopies(this.#clients);
   }
 
   async run(): Promise<void> {
     const { verdicts, seconds } = this.chaos;
     await this.#anyNode().create({ segments: { min: 1, max: SEGMENTS_MAX } });
     await this.#anyNode().updateSettings({ files: "iceberg", filesIntervalMs: 5000 });
+    await this.#copies.create(this.#anyClient(), TOPIC);
+    const stopping = new AbortController();
+    const working = this.#copies.work(stopping.signal);
     const endMs = performance.now() + seconds * 1000;
     const runProblems = await Promise.all([
       ...Array.from({ length: WRITER_COUNT }, (_, writer) => this.#repeat(() => this.#write(writer))),
@@ -64,10 +72,13 @@ class ErasureChaos {
       }),
     ]);
     verdicts.judge("every erasure becomes gone, whatever is killed", runProblems.flat());
-    verdicts.judge("after unreadable, no read, search or snapshot has an erased record", this.#problems.unreadable);
+    verdicts.judge("after unreadable, no read, search, snapshot or job has an erased record", this.#problems.unreadable);
     verdicts.judge("after gone, no object has an erased record", this.#problems.gone);
     verdicts.judge("every other record keeps its place, time and order", this.#problems.kept);
     verdicts.judge("the table has every other record, and no erased one has come back", await problemsOf(() => this.#checkAtRest()));
+    verdicts.judge("every other job has its steps, its result and its records", await problemsOf(() => this.#checkJobs()));
+    stopping.abort();
+    await working;
     const faultCounts = [...this.#faults.counts].map(([fault, count]) => `${fault}: ${count}`).join(", ");
     console.log(`${this.#erasureCount} erasures of ${this.#erased.size} among ${this.#ledger.recordCount} records; ${faultCounts}`);
   }
@@ -85,7 +96,8 @@ class ErasureChaos {
   async #write(writer: number): Promise<void> {
     const key = keyOf(writer, this.#random.below(KEYS_PER_WRITER));
     const marker = this.#ledger.noteSent(key);
-    const result = await this.#anyNode().append({ key, body: marker }).catch(nullIfOutcomeUnknown);
+    const headers = [{ name: JOB_HEADERS.output, value: "true" }];
+    const result = await this.#anyNode().append({ key, headers, body: marker }).catch(nullIfOutcomeUnknown);
     for (const { segment, start, timestampMs } of result?.parts ?? []) {
       if (start !== null && timestampMs !== null) this.#ledger.noteAcknowledged(marker, segment, start, timestampMs);
     }
@@ -103,7 +115,7 @@ class ErasureChaos {
   async #kill(): Promise<void> {
     await Bun.sleep(this.#random.below(CALM_MS_MAX));
     await this.#faults.restartFenced();
-    const nodeId = 1 + this.#random.below(this.#topics.length);
+    const nodeId = 1 + this.#random.below(this.#clients.length);
     await this.#faults.inject(this.#random.pick(["kill -9", "kill -9 until fenced"] as const), nodeId);
   }
 
@@ -116,7 +128,7 @@ class ErasureChaos {
     for (const marker of await ledger.noteErasure(keys, () => this.#start(keys))) this.#erased.add(marker);
 
     await this.#untilMilestone("unreadable");
-    const [bucket] = await Promise.all([BucketCopy.take(endpoint), ...this.#topics.map((topic, at) => this.#checkNode(topic, at + 1))]);
+    const [bucket] = await Promise.all([BucketCopy.take(endpoint), ...this.#clients.map((client, at) => this.#checkNode(client, at + 1))]);
     this.#problems.unreadable.push(...findErased(this.#erased, bucket.searchSnapshots()));
 
     await this.#untilMilestone("gone");
@@ -137,12 +149,13 @@ class ErasureChaos {
     });
   }
 
-  async #checkNode(topic: PicoTopic, nodeId: number): Promise<void> {
+  async #checkNode(client: PicoClient, nodeId: number): Promise<void> {
     const kept = this.#ledger.keptMarkers();
-    const records = await Array.fromAsync(topic.records({ live: "off" }));
+    const records = await Array.fromAsync(client.topic(TOPIC).records({ live: "off" }));
     const read = new Map([[`a read through node ${nodeId}`, new Set(records.map((record) => record.text()))]]);
     const matches = new Map([[`a search through node ${nodeId}`, await this.#search(nodeId)]]);
-    this.#problems.unreadable.push(...findErased(this.#erased, read), ...findErased(this.#erased, matches));
+    const copies = await this.#copies.read(client, this.#erased);
+    this.#problems.unreadable.push(...[read, matches, copies].flatMap((found) => findErased(this.#erased, found)));
     this.#problems.kept.push(...this.#ledger.findChanges(kept, records), ...findMissing(kept, matches));
   }
 
@@ -166,6 +179,18 @@ class ErasureChaos {
     return [...findMissing(this.#ledger.keptMarkers(), bucket.searchCurrentSnapshot()), ...findErased(this.#erased, bucket.searchAll())];
   }
 
+  async #checkJobs(): Promise<string[]> {
+    await eventually("every job has run", () => this.#copies.isIdle(this.#anyClient()), PROGRESS_MS_MAX);
+    let losses: string[] = [];
+    // The queue appends its letters and its finished jobs shortly after their ends.
+    const hasNoLosses = async (): Promise<boolean> => {
+      losses = await this.#copies.findLosses(this.#anyClient(), this.#ledger.keptMarkers());
+      return losses.length === 0;
+    };
+    const problems = await problemsOf(() => eventually("every job has its copies", hasNoLosses, COPIES_MS_MAX).then(() => []));
+    return [...problems, ...losses];
+  }
+
   async #until(what: string, condition: () => Promise<boolean>): Promise<void> {
     const poll = async (): Promise<boolean> => {
       if (this.#isOver) throw new Error(`the run has ended before ${what}`);
@@ -176,7 +201,11 @@ class ErasureChaos {
   }
 
   #anyNode(): PicoTopic {
-    return this.#random.pick(this.#topics);
+    return this.#anyClient().topic(TOPIC);
+  }
+
+  #anyClient(): PicoClient {
+    return this.#random.pick(this.#clients);
   }
 }
 
