@@ -6,7 +6,7 @@ import { JobRequests } from "../job-requests.ts";
 
 test("each outcome keeps its own latest jobs, and the list merges them in order", async () => {
   await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster, { historyMax: 2 });
+  const queue = await JobRequests.create(cluster, { historyMax: 2, keepFinishedMs: 0 });
   const cancelled = await queue.post();
   await queue.cancel(cancelled);
   const later = [];
