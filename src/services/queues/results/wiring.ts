@@ -20,6 +20,7 @@ import type { Jobs } from "../jobs/jobs.ts";
 import { unsettledJobsWithOutput } from "./jobs-with-output.ts";
 import { OutputExpiryCheck } from "./output-expiry-check.ts";
 import { Outputs } from "./outputs.ts";
+import { peekResults } from "./peek-results.ts";
 import { ResultBatch } from "./result-batch.ts";
 import type { JobStreamsContext } from "./storage/job-streams.ts";
 
@@ -122,6 +123,11 @@ export function defineResultCalls(kinds: CallKinds<{ results: Results }>) {
         return mayHaveDuplicate ? queue.withLookAhead("show", read) : queue.respondAfter(read);
       },
       { waitMsOf: ([_jobs, waitMs]) => waitMs },
+    ),
+    peekResults: defineRead(
+      "peekResults",
+      (queue, [jobs]: [JobOrigin[]]) => queue.respondAfter(() => peekResults(queue.results.jobStreams, jobs)),
+      { since: 18 },
     ),
     /** Lists the unfinished jobs that have an output, and so may have readers. The name on the wire cannot change between releases. */
     unsettledWithOutput: defineChange("followedJobs", (queue) => queue.respondAfter(() => unsettledJobsWithOutput(queue.context))),

@@ -1,5 +1,4 @@
 /** Searches a queue's kept jobs, and gives the matches the form of those in a stream of finished jobs. */
-import { membersOf } from "../../../../lib/encoding/json-text.ts";
 import { type FetchPage, filterList } from "../../../../services/queues/definitions/filters/filtered-list.ts";
 import { compileJobFilter, type FilteredJob, type JobFilterTerms } from "../../../../services/queues/definitions/filters/job-filter.ts";
 import type { JobService, KeptJob } from "../../../../services/queues/definitions/queue-service.ts";
@@ -41,8 +40,12 @@ export async function searchKeptJobs(
     return { messages: jobs.map(toCandidate), next };
   };
   const page = await filterList(context, fetchPage, { filter, cursor: cursor || null, limit, account: exchange.grant?.account, signal });
-  const matches = page.messages.map(({ kept }) => toFinishedJob(queue, kept));
-  const jobs = await withResults(service, matches, signal);
+  const matches = page.messages.map(({ kept }) => kept);
+  const results = await readResults(service, matches);
+  const jobs = matches.map((kept): FinishedJob => {
+    const resultJson = results.get(kept);
+    return { ...toFinishedJob(queue, kept), ...(resultJson === null ? { resultOmitted: true } : { resultJson }) };
+  });
   return { jobs, next: page.next, omissions: listOmissions(page.omissions, { payload: BODY_NOT_KEPT }) };
 }
 
@@ -71,25 +74,14 @@ function toFinishedJob(queue: string, { origin, takenBy, record, ...ending }: Ke
   };
 }
 
-/** A kept job's result stays in its output. One that has expired, is large or may not be viewed is marked as omitted. */
-async function withResults(service: JobService, jobs: readonly FinishedJob[], signal: AbortSignal): Promise<FinishedJob[]> {
-  const refs = jobs.filter(({ outcome, record }) => outcome === "succeeded" && wantsOutput(record)).map(({ ref }) => ref);
-  const resultsByRef = new Map<string, string | null>();
-  for (let from = 0; from < refs.length; from += JOB_BATCH_MAX) {
-    const batch = refs.slice(from, from + JOB_BATCH_MAX);
-    const responses = await service.readResults(batch, 0, signal);
-    for (const [at, ref] of batch.entries()) {
-      const response = responses[at];
-      resultsByRef.set(ref, response?.status === "ended" ? resultOfEnd(response.endJson) : null);
-    }
+/** A kept job's result stays in its output. One that has expired, is large or may not be viewed is null. */
+async function readResults(service: JobService, jobs: readonly KeptJob[]): Promise<Map<KeptJob, string | null>> {
+  const withOutput = jobs.filter(({ outcome, record }) => outcome === "succeeded" && wantsOutput(record));
+  const results = new Map<KeptJob, string | null>();
+  for (let from = 0; from < withOutput.length; from += JOB_BATCH_MAX) {
+    const batch = withOutput.slice(from, from + JOB_BATCH_MAX);
+    const texts = await service.peekResults(batch.map(({ origin }) => origin));
+    for (const [at, job] of batch.entries()) results.set(job, texts[at] ?? null);
   }
-  return jobs.map((job) => {
-    const resultJson = resultsByRef.get(job.ref);
-    return resultJson === null ? { ...job, resultOmitted: true } : { ...job, resultJson };
-  });
-}
-
-function resultOfEnd(endJson: string): string | null {
-  const members = membersOf(endJson);
-  return members.get("type") === '"result"' ? (members.get("value") ?? "null") : null;
+  return results;
 }

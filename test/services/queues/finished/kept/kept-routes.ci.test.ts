@@ -108,6 +108,19 @@ describe("the result of a kept job", () => {
     for (let passedMs = 0; passedMs < HOUR_MS / 2; passedMs += 20_000) await cluster.clock.advance(20_000);
     expect(await endOf(queue, ref)).toMatchObject(WITHOUT_RESULT);
   }, 60_000);
+
+  test("is not renewed by a search", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { ...FORGETFUL, outputTtlMs: 300_000 });
+    await runWithResult(queue);
+    const search = async () => (await queue.call("GET", "/finished")).messages;
+    expect(await search()).toMatchObject([{ result: "paid" }]);
+    for (let passedMs = 0; passedMs < HOUR_MS / 2; passedMs += 20_000) {
+      await cluster.clock.advance(20_000);
+      await search();
+    }
+    expect(await search()).toMatchObject([{ resultOmitted: true }]);
+  }, 60_000);
 });
 
 test("a kept message leads to the steps and the result of its taker, after the queue has forgotten that link", async () => {
@@ -143,6 +156,10 @@ test("neither a signed URL nor a token that may not view the queue sees a kept j
   for (const token of [signed, await tokenWith(["append"]), await tokenWith(["head", "list"])]) {
     expect(await statusesOf(token)).toEqual([403, 403, 403]);
   }
+  const searchWith = async (streams) =>
+    (await ok(await issue(node, { ops: ["view"], audiences: ["pico"], streams }), `${node.pico}/_sys/queues/jobs/finished`)).messages;
+  expect(await searchWith([{ prefix: "/jobs" }])).toMatchObject([{ result: "result" }]);
+  expect(await searchWith([{ exact: "/jobs" }])).toMatchObject([{ resultOmitted: true }]);
 });
 
 describe("a shorter keepFinishedMs removes jobs, so it", () => {
