@@ -23,6 +23,14 @@ test("a kept job is written as the golden text, and read back", () => {
   expect(stepsOfKeptRecord(record)).toEqual(texts);
 });
 
+test("a job with a key has its origins between its own headers and its steps", () => {
+  const sent = { ...SENT, key: Buffer.from("anna") };
+  const texts = ['{"type":"step","name":"a","atMs":6}'];
+  const record = toKeptRecord("/jobs", { record: sent, segmentId: 2 }, ROW, { texts, isPartial: false });
+  expect(record.headers.map(({ name }) => name)).toEqual(["pico-message-id", "pico-origins", "pico-kept-steps", "pico-kept"]);
+  expect([fromKeptRecord(record).record, stepsOfKeptRecord(record)]).toEqual([sent, texts]);
+});
+
 test("a page of the index is written as the golden bytes, and finds its job by both names", () => {
   const builder = new PageBuilder(100);
   builder.addJob(103, "jobs", ORIGIN, SENT);

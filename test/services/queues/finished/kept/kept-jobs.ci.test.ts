@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { RECORD_HEADERS_MAX } from "../../../../../src/domain/limits.ts";
 import { KIB, MIB } from "../../../../../src/lib/units.ts";
+import { hashOfId } from "../../../../../src/services/queues/finished/kept/index-page.ts";
 import { SQS_ID_HEADER } from "../../../../../src/wire/jobs.ts";
 import { settled } from "../../../../support/manual-clock.ts";
 import { job, step } from "../stage.ts";
@@ -105,6 +106,14 @@ test("a job is kept with its event time", async () => {
   using stage = await startKeeping();
   await stage.run({ ...withId("a"), eventTimeMs: 1234 });
   expect((await settled(stage.jobs.findKeptById("a"))).record.eventTimeMs).toBe(1234);
+});
+
+test("ids with the same hash find their own jobs", async () => {
+  const ids = ["order-gsb-845", "order-1a7x-19"];
+  expect(hashOfId(ids[0])).toBe(hashOfId(ids[1]));
+  using stage = await startKeeping();
+  await stage.run(...ids.map(withId));
+  for (const id of ids) expect(bodyOf(await settled(stage.jobs.findKeptById(id)))).toBe(id);
 });
 
 test("an id finds the job that has ended last", async () => {

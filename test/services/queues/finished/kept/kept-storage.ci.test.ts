@@ -5,6 +5,7 @@ import { PicoError } from "../../../../../src/lib/errors.ts";
 import { KIB, MIB } from "../../../../../src/lib/units.ts";
 import { keptIndexName, keptStreamName } from "../../../../../src/services/queues/definitions/kept-stream-names.ts";
 import { sizeLimitFor } from "../../../../../src/services/queues/finished/kept/disk-share.ts";
+import { appendPurposeOf } from "../../../../../src/services/streams/sessions/append-purpose.ts";
 import { settled } from "../../../../support/manual-clock.ts";
 import { job, RETRY_MS, Stage } from "../stage.ts";
 import { bodyOf, DAY_MS, hiddenStreams, keptBodies, startKeeping, withId } from "./keeping.ts";
@@ -76,6 +77,22 @@ describe("the index", () => {
       await expectFound(stage, refs, [0, to - 1]);
       await stage.crash();
     }
+  });
+
+  test("finds a job although the clock of its page was behind that of the source", async () => {
+    using stage = await startKeeping();
+    const [ref] = await stage.send(job("x".repeat(MIB), { "pico-message-id": "a" }));
+    await stage.ackAll();
+    await keptBodies(stage);
+    const index = stage.entryOf(keptIndexName(queueIdOf(stage)));
+    const { cluster } = stage.node;
+    const readRange = cluster.readRange.bind(cluster);
+    using _reads = spyOn(cluster, "readRange").mockImplementation(async (streamId, ...rest) => {
+      const page = await readRange(streamId, ...rest);
+      if (streamId !== index.streamId) return page;
+      return { ...page, records: page.records.map((record) => ({ ...record, timestampMs: record.timestampMs - 30_000 })) };
+    });
+    expect(await settled(stage.jobs.findKept(ref))).toMatchObject({ outcome: "succeeded" });
   });
 
   test("loses the pages of the jobs that have been trimmed", async () => {
@@ -230,7 +247,32 @@ test("jobs that finishedJobs has held up are kept once that is turned off", asyn
   expect([await keptBodies(stage), (await stage.describe()).stalled]).toEqual([["a", "b"], null]);
 });
 
+test.each(["upkeep", "next load"])("a delete of the kept jobs that has failed is completed by the %s", async (completer) => {
+  using stage = await startKeeping();
+  await stage.run(withId("a"));
+  await keptBodies(stage);
+  const deletes = spyOn(stage.node.cluster, "deleteById").mockRejectedValue(new PicoError("unavailable", "the owner is down"));
+  await stage.set({ keepFinishedMs: 0 });
+  expect(hiddenStreams(stage)).toHaveLength(1);
+  if (completer === "upkeep") {
+    deletes.mockRestore();
+    await stage.advance(11_000);
+  } else {
+    await stage.crash();
+    await stage.describe();
+  }
+  await stage.letAppend();
+  expect(hiddenStreams(stage)).toEqual([]);
+});
+
 describe("disk space", () => {
+  test("kept jobs may not take what is held back for the state of queues", async () => {
+    using stage = await startKeeping();
+    await stage.run(withId("a"));
+    await keptBodies(stage);
+    expect(hiddenStreams(stage).map((stream) => appendPurposeOf(stream, {}))).toEqual(["data"]);
+  });
+
   test("a full disk drops the jobs at once", async () => {
     using stage = await startKeeping();
     {
