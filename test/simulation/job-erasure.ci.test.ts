@@ -25,7 +25,7 @@ function inCluster(seed: string, layout: Partial<QueueLayout>): SimulationOption
 }
 
 test.each([
-  ["a fork, children and a restore", onOneNode("restore", { hasFork: true, hasChildren: true }, { isMirrored: true })],
+  ["a fork, children and a restore", onOneNode("restored", { hasFork: true, hasChildren: true }, { isMirrored: true })],
   ["dead letters in a circle, and power cuts", onOneNode("circle", { letters: "circle" }, { walKind: "local", powerLossChance: 0.7 })],
   ["failovers, and queues of dead letters and of finished jobs", inCluster("failovers", { letters: "queued", finished: "queued" })],
 ])(
