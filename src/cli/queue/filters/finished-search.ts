@@ -7,6 +7,7 @@ import { picoError } from "../../../client/pico/errors.ts";
 import { readJsonRecord } from "../../../client/pico/records.ts";
 import { QueueRoutes, type QueueStatus } from "../../../client/queue/core/routes.ts";
 import { fetchPages, withFilters } from "../../../client/queue/job-lists.ts";
+import type { PicoQueue } from "../../../client/queue/queue.ts";
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import { elementsOf, membersOf } from "../../../lib/encoding/json-text.ts";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
@@ -20,7 +21,6 @@ import { printNote } from "../../framework/print-note.ts";
 import type { ProgramProcess } from "../../framework/program-process.ts";
 import { formatDuration } from "../../framework/quantities.ts";
 import { fetchSearchPage } from "../../streams/print-matches.ts";
-import type { OpenQueue } from "../open-queue.ts";
 import { type GivenFilters, noteNoMatch, noteSkipped } from "./filter-flags.ts";
 
 export interface FinishedJob extends StoredFinishedJob {
@@ -33,7 +33,12 @@ interface StreamSearch extends Omit<GivenFilters, "id"> {
   readonly sinceMs: number | undefined;
 }
 
-interface QueueSearch extends OpenQueue {
+interface SearchedQueue {
+  readonly settings: ClientSettings;
+  readonly queue: PicoQueue;
+}
+
+interface QueueSearch extends SearchedQueue {
   readonly status: QueueStatus;
   readonly filters: GivenFilters;
   readonly sinceMs: number | undefined;
@@ -42,7 +47,7 @@ interface QueueSearch extends OpenQueue {
 /** Yields the matches, oldest first in each partition, and says on stderr what it may have missed. */
 export async function* findFinishedJobs(
   self: ProgramProcess,
-  open: OpenQueue,
+  open: SearchedQueue,
   filters: GivenFilters,
   sinceMs: number | undefined,
 ): AsyncGenerator<FinishedJob> {
