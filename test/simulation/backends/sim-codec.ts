@@ -11,7 +11,8 @@ export function simCodec(clock: Clock, prng: Prng, trace: Trace): BlockCodec {
   return {
     compress: async (block) => {
       await sleep(clock, prng.between(0, DELAY_MS_MAX));
-      return inlineCodec.compress(block);
+      // The simulated records all compress well, and only blocks that do not are read into pooled memory.
+      return block.length % 2 === 0 ? block.slice() : inlineCodec.compress(block);
     },
     decompress: async (frame, bytesMax) => {
       trace.count("block decompressed");
