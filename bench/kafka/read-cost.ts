@@ -2,11 +2,12 @@
  * The CPU time that a node spends on readers that catch up from its local files, beside that of another release.
  *
  *   bun bench/kafka/read-cost.ts [--baseline CHECKOUT] [--records random,compressed] [--readers kafka,kafka-sessionless,stream,topic]
- *                                [--partitions 6] [--mib 256] [--rounds 5] [--cold] [--source]
+ *                                [--partitions 6] [--mib 256] [--rounds 5] [--cold] [--recent] [--source]
  *
  * Records are written over Kafka: `random` bytes, `compressed` click events, or uncompressed `json` events, which data objects compress
  * instead. `stream` reads each partition over HTTP, and `topic` reads them together, as `pico read` does. All nodes get copies of the same
- * files, and take turns after a round to warm up. `--cold` evicts the files from the system's cache before each turn. Sizes are as sent.
+ * files, and take turns after a round to warm up. `--cold` evicts the files from the system's cache before each turn. With
+ * `--recent`, each node is written to instead, and not restarted, so that `--mib 48` stays in its cache of recent records. Sizes are as sent.
  */
 import { randomBytes } from "node:crypto";
 import { cp } from "node:fs/promises";
@@ -57,6 +58,11 @@ interface Node extends AsyncDisposable {
   readonly picoUrl: string;
 }
 
+interface TopicSize {
+  readonly recordCount: number;
+  readonly mib: number;
+}
+
 const { values } = parseArgs({
   options: {
     records: { type: "string", default: "random,compressed" },
@@ -65,6 +71,7 @@ const { values } = parseArgs({
     mib: { type: "string", default: "256" },
     rounds: { type: "string", default: "5" },
     cold: { type: "boolean", default: false },
+    recent: { type: "boolean", default: false },
     source: { type: "boolean", default: false },
     ...BASELINE_OPTIONS,
   },
@@ -93,12 +100,15 @@ async function compare(recordsName: string, batches: readonly Uint8Array[]): Pro
   await using cleanup = new AsyncDisposableStack();
   const root = cleanup.adopt(makeTempDirectory(), removeDirectory);
   const written = join(root, "written");
-  const { recordCount, mib } = await write(subjects[0] ?? ours, written, batches);
+  let size = values.recent ? { recordCount: 0, mib: 0 } : await writeFiles(subjects[0] ?? ours, written, batches);
   const nodes: Node[] = [];
   for (const subject of subjects) {
-    await cp(written, join(root, subject.id), { recursive: true });
-    nodes.push(cleanup.use(await start(subject, join(root, subject.id))));
+    if (!values.recent) await cp(written, join(root, subject.id), { recursive: true });
+    const node = cleanup.use(await start(subject, join(root, subject.id)));
+    nodes.push(node);
+    if (values.recent) size = await write(node, batches);
   }
+  const { recordCount, mib } = size;
   for (const node of nodes) await settle(node);
   for (const [readerName, read] of readers) {
     const results = nodes.map((node) => ({ node, rates: [] as number[], costs: [] as number[] }));
@@ -127,9 +137,17 @@ async function start(subject: Subject, directory: string): Promise<Node> {
   return { server, pid: server.pid, directory, port, picoUrl: endpoints.pico ?? "", [Symbol.asyncDispose]: () => server.kill() };
 }
 
-/** Writes to all partitions in turn. The node then stops, which uploads the rest. */
-async function write(subject: Subject, directory: string, batches: readonly Uint8Array[]): Promise<{ recordCount: number; mib: number }> {
+/** The node stops after writing, which uploads the rest. */
+async function writeFiles(subject: Subject, directory: string, batches: readonly Uint8Array[]): Promise<TopicSize> {
   await using node = await start(subject, directory);
+  const size = await write(node, batches);
+  await settle(node);
+  await node.server.stop();
+  return size;
+}
+
+/** Writes to all partitions in turn. */
+async function write(node: Node, batches: readonly Uint8Array[]): Promise<TopicSize> {
   await createTopic({ id: "pico", port: node.port }, TOPIC, partitions.length);
   using client = await RawKafkaClient.connect(node.port);
   let batchCount = 0;
@@ -151,8 +169,6 @@ async function write(subject: Subject, directory: string, batches: readonly Uint
     }
   };
   await Promise.all(Array.from({ length: CONCURRENT_REQUESTS }, produce));
-  await settle(node);
-  await node.server.stop();
   return { recordCount, mib: bytes / MIB };
 }
 
