@@ -7,6 +7,7 @@ import { WORK_CONCURRENCY_MAX } from "../../src/client/queue/working/work-option
 import * as limits from "../../src/domain/limits.ts";
 import { streamCapacityOf } from "../../src/domain/memory/stream-capacity.ts";
 import { KIB, MIB } from "../../src/lib/units.ts";
+import { UNFINISHED_KEYS_MAX, UNFINISHED_REQUESTS_MAX } from "../../src/metadata/apply/erasure-requests.ts";
 import { MESSAGE_BYTES_MAX as SCHEDULED_JOB_BYTES_MAX, SCHEDULES_MAX } from "../../src/services/queues/schedules/scheduler.ts";
 import { ERASED_KEYS_MAX } from "../../src/wire/erasure.ts";
 import * as jobs from "../../src/wire/jobs.ts";
@@ -57,7 +58,9 @@ test("each size, count and duration on the page of limits is that of the code", 
     "records in one append of the Pico protocol": limits.BATCH_RECORDS_MAX,
     "headers of a record in that append": limits.RECORD_HEADERS_MAX,
     "payloads in one append": limits.BATCH_PAYLOADS_MAX,
-    "keys in one erasure": ERASED_KEYS_MAX,
+    "keys in one request for an erasure": ERASED_KEYS_MAX,
+    "unfinished requests for erasures of one stream or topic": UNFINISHED_REQUESTS_MAX,
+    "keys in those requests": UNFINISHED_KEYS_MAX,
     "values in the JSON of a request": limits.JSON_VALUES_MAX,
     "levels of nesting in that JSON": limits.JSON_DEPTH_MAX,
     "producers that a stream, partition or segment remembers": limits.PRODUCER_SLOTS_MAX,

@@ -73,8 +73,8 @@ async function start({ isWrapped = true, recordBytes = 4 * KIB, isLocal = true }
   };
 }
 
-async function until(condition) {
-  while (!condition()) await quiet();
+async function untilFull(socket) {
+  while (socket.roomBytes !== 0) await quiet();
 }
 
 test.each([
@@ -107,7 +107,7 @@ test("a response that waits for its socket keeps its bytes while another stream 
   const slow = site.openConsumer(0);
   slow.socket.roomBytes = 100 * KIB;
   const polling = slow.poll();
-  await until(() => slow.socket.roomBytes === 0);
+  await untilFull(slow.socket);
   await site.openConsumer(1).readRest();
   slow.socket.makeRoom(Number.POSITIVE_INFINITY);
   await polling;
@@ -126,7 +126,7 @@ test("two consumers that await one prepared page each get its bytes, however lat
   await quiet();
   held.resolve();
   await quickPoll;
-  await until(() => slow.socket.roomBytes === 0);
+  await untilFull(slow.socket);
   await site.openConsumer(1).readRest();
   slow.socket.makeRoom(Number.POSITIVE_INFINITY);
   await slowPoll;
@@ -152,7 +152,7 @@ test("the memory of a response is not reused after its socket has closed", async
   const { calls: writes } = spyOn(socket, "write").mock;
   socket.roomBytes = 100 * KIB;
   const polling = poll();
-  await until(() => socket.roomBytes === 0);
+  await untilFull(socket);
   const [pending] = writes.at(-1);
   const expected = pending.slice();
   socket.events.onClose();
@@ -175,7 +175,7 @@ test("a read that has failed, and writes its bytes later, changes no other respo
   expect(await consumer.poll()).toMatchObject([{ errorCode: ERROR_CODES.KAFKA_STORAGE_ERROR }]);
   consumer.socket.roomBytes = 100 * KIB;
   const polling = consumer.poll();
-  await until(() => consumer.socket.roomBytes === 0);
+  await untilFull(consumer.socket);
   expect(abandoned[0].fill(7).length).toBeGreaterThan(MIB / 2);
   consumer.socket.makeRoom(Number.POSITIVE_INFINITY);
   await polling;
