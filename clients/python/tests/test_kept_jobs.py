@@ -2,7 +2,7 @@
 
 import pytest
 
-from picomq_client import PicoError
+from picomq_client import PermanentError, PicoError
 
 
 @pytest.fixture
@@ -32,6 +32,19 @@ def test_a_change_by_id_says_that_the_job_has_ended(queue, ref):
         with pytest.raises(PicoError, match=r"'order-7' has ended \(succeeded\)") as raised:
             change()
         assert raised.value.code == "not_found"
+
+
+def test_an_id_leads_to_the_death_of_the_latest_job_once_its_letter_has_gone(queue, ref):
+    def decline(job):
+        raise PermanentError("card declined")
+
+    later = queue.send({"order": 7}, id="order-7")
+    queue.work(decline, until_empty=True)
+    queue.purge(dead=True)
+    job = queue.job(id="order-7")
+    status = job.describe()
+    assert (job.ref, status.state, status.outcome, status.error, status.message.body) == (later, "done", "dead", None, None)
+    assert job.steps() == []
 
 
 def test_a_result_by_id_waits_for_the_new_job(queue, ref):

@@ -11,8 +11,9 @@ import type { OpenQueue } from "./open-queue.ts";
 /** The queue and its finished jobs may be on nodes whose clocks differ. */
 const CLOCK_SKEW_MS = 60_000;
 
-export function isKept({ state, message }: JobStatus): boolean {
-  return state === "done" && message !== null;
+/** Whether the queue has kept more of the job than its ending. */
+export function isKept({ state, outcome, message }: JobStatus): boolean {
+  return state === "done" && outcome !== "dead" && message !== null;
 }
 
 /** Returns null if the queue has no stream of finished jobs, or cannot be described. */
@@ -36,6 +37,7 @@ export async function lookUpFinishedJob(self: ProgramProcess, open: OpenQueue, s
   };
   try {
     const latest = await findLatest(self, open, stream, status);
+    if (latest !== null && status.outcome === "dead") return latest;
     // The record of a dead letter that was discarded is that of its death.
     if (latest !== null) return { ...latest, outcome: status.outcome ?? latest.outcome, endedAtMs: status.endedAtMs ?? latest.endedAtMs };
     const reasons = "which may have ended just now, or before that stream's oldest record, or while the queue is stalled";
@@ -61,7 +63,7 @@ async function findLatest(self: ProgramProcess, { settings }: OpenQueue, stream:
   }
   const own = await find("ref", ref, outcome === "succeeded" ? endedAtMs : parseRef(ref)?.timestampMs);
   if (own?.outcome !== "dead") return own;
-  if (outcome !== undefined) return outcome === "succeeded" ? null : own;
+  if (outcome !== undefined && outcome !== "dead") return outcome === "succeeded" ? null : own;
   // A redrive may have moved the job, whose copy has a reference of its own.
   const copy = movedTo === undefined ? await find("firstRef", own.firstRef ?? ref, own.endedAtMs) : null;
   const lastRef = movedTo ?? copy?.ref ?? ref;

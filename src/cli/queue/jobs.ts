@@ -4,7 +4,7 @@ import { type JobStatus, type PicoJob, readJob } from "../../client/queue/job.ts
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { LISTED_STATES, waitsForNext } from "../../wire/jobs.ts";
+import { DEAD_WITHOUT_LETTER, LISTED_STATES, waitsForNext } from "../../wire/jobs.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
@@ -203,7 +203,8 @@ async function describeJob(job: PicoJob, call: CommandCall, open: OpenQueue): Pr
   const finished = await lookUpFinishedJob(call.self, open, status);
   await (finished === null ? printJobs(call, [status]) : printFinishedJob(call, finished, status));
   const { failedStep, bodyOmitted } = finished ?? status;
-  if (bodyOmitted && !call.values.isOn("--json"))
+  if (finished === null && status.outcome === "dead") printNote(call.self, DEAD_WITHOUT_LETTER);
+  else if (bodyOmitted && !call.values.isOn("--json"))
     printNote(call.self, "the job's body was not kept, as happens to a payload or a large body");
   if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");
   if (status.replacedBy !== undefined) printNote(call.self, `the job has been rerun, and goes on as ${status.replacedBy}`);

@@ -1,7 +1,7 @@
 /** The jobs that a queue keeps after their ends, as the client and the command line show them. */
-import { afterAll, describe, expect, test } from "bun:test";
+import { afterAll, describe, expect, mock, test } from "bun:test";
 import { runProgram } from "../../../src/cli/program.ts";
-import { PicoClient } from "../../../src/client/index.ts";
+import { PermanentError, PicoClient } from "../../../src/client/index.ts";
 import { FakeProcess } from "../../cli/fake-process.ts";
 import { AUTH, issue, ROOT } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
@@ -88,6 +88,79 @@ describe("a lookup", () => {
     expect((await pico("job large order-7")).errors).toContain("body was not kept");
     expect(JSON.parse((await pico("job large order-7 --json")).output)).toMatchObject({ bodyOmitted: true });
     expect((await pico("steps large order-7")).output).toEndWith("\tthird\t-\t(omitted)\n");
+  });
+});
+
+describe("a job with an id that has died", () => {
+  const decline = () => {
+    throw new PermanentError("card declined");
+  };
+
+  /** An earlier job with the same id has succeeded. */
+  async function failOrder(name: string) {
+    const { queue } = await finishOrder(name);
+    const failed = client.queue(`${name}-failed`);
+    await failed.create();
+    await pico(`set ${name} --dead-letters /${name}-failed`);
+    const ref = await queue.send(
+      { card: "4242" },
+      { id: "order-7", key: "anna", headers: [{ name: "region", value: "north" }], output: true },
+    );
+    await queue.work(decline, { untilEmpty: true, onError: () => {} });
+    return { queue, failed, ref, job: queue.job({ id: "order-7" }) };
+  }
+
+  test.each([
+    ["handled", ({ failed }) => failed.work(() => {}, { untilEmpty: true })],
+    ["discarded", ({ queue }) => queue.purge({ dead: true })],
+  ])("keeps its ending and no content once its letter is %s", async (name, removeLetter) => {
+    const order = await failOrder(name);
+    const { queue, job, ref } = order;
+    expect(await job.describe()).toMatchObject({ ref, state: "dead" });
+    await removeLetter(order);
+
+    const status = await job.describe();
+    expect(status).toMatchObject({ ref, state: "done", outcome: "dead", attempts: 1, error: null, bodyOmitted: true });
+    expect(status.message).toMatchObject({ id: "order-7", body: null });
+    expect(await job.steps()).toEqual([]);
+    await expect(job.result()).rejects.toMatchObject({ name: "JobError" });
+    const { output, errors } = await pico(`job ${name} order-7`);
+    expect(output).toStartWith(`${ref}\tdone\t1\t-\t-\t-\tdead`);
+    expect(errors).toMatch(/^pico: the job died, .*dead-letter queue[^\n]*\n$/);
+    expect((await pico(`job ${name} order-7 --json`)).output).not.toMatch(/4242|declined|north/);
+    const onSkipped = mock();
+    expect(await Array.fromAsync(queue.finishedJobs({ where: ".card = 4242", onSkipped }))).toEqual([]);
+    expect(onSkipped).not.toHaveBeenCalled();
+  });
+
+  test("without running is found too", async () => {
+    const { queue, failed } = await failOrder("invalid");
+    const headers = Object.entries({ "pico-message-id": "order-8", "pico-output": "true", "pico-attempts-max": "many" });
+    await client.stream("/invalid").append([{ body: "8", headers: headers.map(([name, value]) => ({ name, value })) }]);
+    for (const each of [queue, failed]) await each.work(() => {}, { untilEmpty: true });
+    const job = queue.job({ id: "order-8" });
+    expect(await job.describe()).toMatchObject({ state: "done", outcome: "dead", attempts: 0 });
+    await expect(job.result()).rejects.toThrow("pico-attempts-max");
+  });
+
+  test("counts as cancelled if its letter was", async () => {
+    const { job, ref } = await failOrder("withdrawn");
+    await job.cancel();
+    expect(await job.describe()).toMatchObject({ ref, state: "done", outcome: "cancelled", message: null });
+  });
+
+  test("shows its success after a redrive, also by its first reference", async () => {
+    const { queue, job, ref } = await failOrder("redriven");
+    await queue.redrive();
+    await queue.work(() => {}, { untilEmpty: true });
+    for (const each of [job, queue.job(ref)]) expect(await each.describe()).toMatchObject({ state: "done", outcome: "succeeded" });
+  });
+
+  test("loses its ending when its key is erased", async () => {
+    const { failed, job } = await failOrder("erased");
+    await failed.work(() => {}, { untilEmpty: true });
+    await client.stream("/erased").erase(["anna"], { until: "unreadable" });
+    await expect(job.describe()).rejects.toMatchObject({ code: "not_found" });
   });
 });
 

@@ -121,7 +121,8 @@ function noteNoKeptMatch(self: ProgramProcess, filters: GivenFilters, queue: str
   const { keptSinceMs, keepFinishedMs, finishedJobs, source } = status;
   const reach = keptSinceMs === undefined ? "the queue has none" : `they reach back to ${new Date(keptSinceMs).toISOString()}`;
   noteNoMatch(self, filters, `no kept job matches, and ${reach}; leave out --state to look among the unfinished jobs and dead letters`);
-  const rule = `only jobs with an id, steps or an output are kept, for ${formatDuration(keepFinishedMs)}`;
+  const ofDead = "and of one that died only the ending, which pico queue job finds by its id";
+  const rule = `only jobs with an id, steps or an output are kept, for ${formatDuration(keepFinishedMs)}, ${ofDead}`;
   const command = `pico queue set ${shellQuote(queue)} --finished-jobs ${shellQuote(`${source}/finished`)}`;
   printNote(self, finishedJobs ? rule : `${rule}; to record all jobs from now on, run ${command}`);
 }

@@ -12,12 +12,12 @@ import { utf8Encoder } from "../../../lib/bytes.ts";
 import { elementsOf, isJson, membersOf, stringMemberOf, toJsonLine } from "../../../lib/encoding/json-text.ts";
 import { isJobOutput } from "../../../metadata/state/job-outputs.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome } from "../../../wire/jobs.ts";
+import { DEAD_WITHOUT_LETTER, formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome } from "../../../wire/jobs.ts";
 import { OUTPUT_TTL_MS_DEFAULT, type QueueSettings } from "../../../wire/queue-settings.ts";
 import type { OutputPage, Report } from "./queue-service.ts";
 
 /** Why a job has left its queue without a result. */
-export type Removal = JobOutcome | "lost" | "moved" | "withdrawn" | "deleted" | "unlocated" | "unknown";
+export type Removal = JobOutcome | "letterGone" | "lost" | "moved" | "withdrawn" | "deleted" | "unlocated" | "unknown";
 
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   succeeded:
@@ -29,6 +29,7 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   taken:
     "an earlier job of its key took the job as a message, so it has no result of its own. Its reference leads to the result of that " +
     "job, if that was sent with the option output. Do not send it again",
+  letterGone: DEAD_WITHOUT_LETTER,
   lost: "the job was lost: retention, compaction, a trim or a delete removed it from the queue's source before it was settled",
   moved:
     "a redrive moved the job out of its dead-letter queue, and it runs again under a new reference. It may have succeeded, so do not " +

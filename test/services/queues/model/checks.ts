@@ -1,7 +1,7 @@
 /** Compares all that a queue shows with the model: its counts, its lists, each job's lookup, and what a job's followers see. */
 import { checkFamily } from "./calls/steps.ts";
 import { expectEqual, fail } from "./difference.ts";
-import { isKept, lastCopyOf } from "./finished/kept.ts";
+import { hasId, isKept, lastCopyOf } from "./finished/kept.ts";
 import { checkIds } from "./id-rules.ts";
 import { checkSteps, checkWait } from "./job-steps.ts";
 import { ENDS } from "./rules.ts";
@@ -32,13 +32,18 @@ export async function checkLookup(api, queue, job) {
   const state = queue.stateOf(job);
   const ended = lastCopyOf(queue, job);
   const kept = isKept(queue, ended);
-  const isShownAsKept = state === "done" && found.seq !== undefined;
+  const isShownAsKept = state === "done" && found.seq !== undefined && found.outcome !== "dead";
   // A queue that is created again takes the copies of its predecessor's jobs for new ones, and may find them by their first references.
   if (state === "done" && kept !== "maybe" && !queue.hasOldCopies)
     expectEqual("whether a job is kept", subject, isShownAsKept, kept === "yes");
   if (isShownAsKept) {
     const error = found.outcome === "succeeded" ? found.error : undefined;
     return expectEqual("the lookup of a kept job", subject, [found.outcome, found.body, error], [ended.end, job.origin.body, undefined]);
+  }
+  if (found.outcome === "dead") {
+    const outcome = queue.mayHaveForgotten(job) ? null : outcomeOf(queue, job);
+    const actual = [state, outcome, hasId(job), found.body ?? null, found.error];
+    return expectEqual("a dead job with an id leaves only its ending", subject, actual, ["done", null, true, null, undefined]);
   }
   const outcome = !found.outcome && queue.mayHaveForgotten(job) ? null : outcomeOf(queue, job);
   expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcome]);

@@ -8,6 +8,9 @@
  * 2. If the job had steps, `pico-kept-steps`, which has one stored step (`workflows/steps/step-format.ts`) on each line.
  * 3. `pico-kept`, which is a JSON array (`StoredEnding`).
  *
+ * A job of which only the ending is kept (`isKeptWithoutContent`) has no body or event time, and only the headers that lookups need. It keeps its
+ * key, by which an erasure finds its id.
+ *
  * A sender can give a job headers of any name, so ours are known by their positions, counted from the last.
  */
 import { RECORD_HEADERS_MAX } from "../../../../domain/limits.ts";
@@ -15,7 +18,9 @@ import type { NewRecord, RecordHeader, StoredRecord } from "../../../../engine/r
 import { utf8Decoder } from "../../../../lib/bytes.ts";
 import { MIB } from "../../../../lib/units.ts";
 import { isUserHeader } from "../../../../wire/header-inheritance.ts";
-import type { JobOrigin } from "../../../../wire/jobs.ts";
+import { JOB_HEADERS, type JobOrigin, MOVE_HEADERS, SQS_ID_HEADER } from "../../../../wire/jobs.ts";
+import { MESSAGE_HEADERS } from "../../../../wire/queue-settings.ts";
+import { isKeptWithoutContent } from "../../core/endings/finished-jobs.ts";
 import type { KeptJob, KeptOutcome, SentJob } from "../../definitions/queue-service.ts";
 import { originsHeaderOf } from "../../definitions/record-headers.ts";
 import type { FinishedRow } from "../../state/format/record.ts";
@@ -27,6 +32,12 @@ const STEPS_HEADER = "pico-kept-steps";
 const ADDED_HEADERS_MAX = 3;
 /** A larger body is left out, so that a few jobs cannot push out all others. */
 const BODY_BYTES_MAX = MIB;
+const LOOKUP_HEADERS: ReadonlySet<string> = new Set([
+  MESSAGE_HEADERS.messageId,
+  JOB_HEADERS.output,
+  SQS_ID_HEADER,
+  ...Object.values(MOVE_HEADERS),
+]);
 
 /** What few jobs have. */
 type Details = Pick<KeptJob, "error" | "failedStep" | "takenBy" | "bodyOmitted" | "hasSteps" | "stepsOmitted">;
@@ -47,16 +58,17 @@ type StoredEnding = [
 /** `row` says how the job has ended, which must be with a `KeptOutcome`. */
 export function toKeptRecord(source: string, { record, segmentId }: SentJob, row: FinishedRow, steps: CopiedSteps | undefined): NewRecord {
   const { key, offset, timestampMs, eventTimeMs } = record;
-  const headers = headersThatFit(record.headers);
+  const hasContent = !isKeptWithoutContent(row.outcome);
+  const headers = headersThatFit(hasContent ? record.headers : record.headers.filter(({ name }) => LOOKUP_HEADERS.has(name)));
   if (key !== null) headers.push(originsHeaderOf(source, { segmentId: segmentId ?? 0, offset, timestampMs }, record));
   if (steps !== undefined) headers.push({ name: STEPS_HEADER, value: Buffer.from(steps.texts.join("\n")) });
 
   // A payload belongs to the source, and is deleted with the job's record there.
-  const omitsBody = record.isReference === true || (record.body?.length ?? 0) > BODY_BYTES_MAX;
+  const omitsBody = !hasContent || record.isReference === true || (record.body?.length ?? 0) > BODY_BYTES_MAX;
   const position = `${segmentId},${offset},${timestampMs}`;
   const ending = `"${row.outcome}",${row.attempts},${row.startedAtMs},${row.endedAtMs}`;
   headers.push({ name: ENDING_HEADER, value: Buffer.from(`[${VERSION},${position},${ending}${formatDetails(row, steps, omitsBody)}]`) });
-  return { key, headers, body: omitsBody ? null : record.body, eventTimeMs };
+  return { key, headers, body: omitsBody ? null : record.body, eventTimeMs: hasContent ? eventTimeMs : undefined };
 }
 
 /** Returns a copy that leaves room for the added headers. The queue's own headers, such as the id, are the last to go. */

@@ -1,6 +1,7 @@
 /**
  * Looks up and lists a queue's kept jobs. With the setting `keepFinishedMs`, a queue keeps each job that has an id, steps or an output, and
- * that succeeds, is cancelled or is taken as a message. A dead job has its dead letter instead, and a duplicate its original.
+ * that succeeds, is cancelled or is taken as a message. A duplicate has its original instead. Of a dead job with an id, it keeps only the
+ * ending, which a lookup finds once the dead letter has gone, and which no list shows.
  *
  * The jobs are the records of a hidden stream (`kept-format.ts`), in the order of their endings. They get there in the same batches as the
  * records of the setting `finishedJobs` (`../appender.ts`). The first batch creates the stream, retention bounds its age and its size, and it
@@ -15,6 +16,7 @@ import { MIB } from "../../../../lib/units.ts";
 import type { StreamEntry } from "../../../../metadata/state/entries.ts";
 import { isSameOrigin, type JobOrigin } from "../../../../wire/jobs.ts";
 import { parsePageCursor, type QueueContext } from "../../core/context.ts";
+import { isKeptWithoutContent } from "../../core/endings/finished-jobs.ts";
 import { keptStreamName } from "../../definitions/kept-stream-names.ts";
 import type { KeptJob, KeptListRequest, KeptPage, StepListOptions, StepPage } from "../../definitions/queue-service.ts";
 import { firstOriginOf, hasJobId } from "../../definitions/record-headers.ts";
@@ -76,7 +78,7 @@ export class KeptJobs {
   async listSteps(origin: JobOrigin, from: number, pageBytes = MIB, { withMarks = false }: StepListOptions = {}): Promise<StepPage | null> {
     let found = await this.#findByOrigin(this.context.state.originalOf(origin) ?? origin);
     if (found?.job.takenBy !== undefined) found = await this.#findByOrigin(found.job.takenBy);
-    if (found === null) return null;
+    if (found === null || isKeptWithoutContent(found.job.outcome)) return null;
     const page = listCopiedSteps(stepsOfKeptRecord(found.stored), from, pageBytes, withMarks);
     return found.job.stepsOmitted === true ? { ...page, stepsOmitted: true } : page;
   }
@@ -88,8 +90,9 @@ export class KeptJobs {
     if (state.finished.mayHave(origin)) await this.appender.flush();
     let moved: Found | null = null;
     for await (const found of this.#readCandidates(hashOfOrigin(origin), origin.timestampMs - CLOCK_SKEW_MS)) {
-      if (isSameOrigin(found.job.origin, origin)) return found;
-      // Any sender can set the header with the first reference, so it counts only if no job has this origin itself.
+      // A job that has died may have gone on as a copy.
+      if (isSameOrigin(found.job.origin, origin)) return found.job.outcome === "dead" ? (moved ?? found) : found;
+      // Any sender can set the header with the first reference, so it counts only if no other job has this origin itself.
       if (isSameOrigin(firstOriginOf(queue, found.job.record) ?? found.job.origin, origin)) moved ??= found;
     }
     return moved;
@@ -126,7 +129,9 @@ export class KeptJobs {
     const fromMs = Math.max(sinceMs, this.#expiredBeforeMs);
     const tail = await records.tailOf(streamId);
     const toPage = (stored: readonly StoredRecord[], nextOffset: number | null): KeptPage => ({
-      jobs: stored.flatMap((record) => this.#decode(record) ?? []).filter(({ endedAtMs }) => endedAtMs >= fromMs),
+      jobs: stored
+        .flatMap((record) => this.#decode(record) ?? [])
+        .filter(({ endedAtMs, outcome }) => endedAtMs >= fromMs && !isKeptWithoutContent(outcome)),
       next: nextOffset === null ? null : `${streamId}-${nextOffset}`,
     });
 

@@ -21,7 +21,7 @@ export function lastCopyOf(queue, job) {
   return queue.jobs.findLast((other) => queue.steps.firstOf(other) === job) ?? job;
 }
 
-function hasId({ id, origin: { headers } }) {
+export function hasId({ id, origin: { headers } }) {
   if (id?.startsWith("moved-")) return MOVE_HEADERS.firstMessageId in headers;
   return id !== null && !(SQS_ID_HEADER in headers);
 }

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { MustRunFlag } from "../../../../../src/services/queues/core/must-run-flag.ts";
 import { FinishedAppender } from "../../../../../src/services/queues/finished/appender.ts";
+import { KeptBatch } from "../../../../../src/services/queues/finished/kept/kept-batch.ts";
 import { FinishedRows } from "../../../../../src/services/queues/state/ended/finished-rows.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { formatFailure, runSteps } from "../search.ts";
@@ -76,7 +77,7 @@ const appendWithoutProducer = () =>
     "append",
     (append) =>
       function (batch) {
-        return append.call(this, batch, null);
+        return append.call(this, { ...batch, kept: new KeptBatch() }, null);
       },
   );
 
