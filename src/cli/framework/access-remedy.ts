@@ -14,7 +14,10 @@ const TLS_REMEDIES: Readonly<Record<TlsFailure, string>> = {
 export function accessRemedyOf(error: StreamError, listener: "stream" | "admin"): string {
   const variable = listener === "admin" ? "PICO_ADMIN_TOKEN" : "PICO_TOKEN";
   if (error.code === "unauthenticated") return `; log in with pico auth login, or set ${variable}`;
-  if (error.code === "permission_denied") return "; use a token that allows it, from pico admin tokens issue";
+  if (error.code === "permission_denied") {
+    const hasAdvice = error.message.includes("; use a token");
+    return hasAdvice ? "; get one with pico admin tokens issue" : "; use a token that allows it, from pico admin tokens issue";
+  }
   const failure = tlsFailureOf(error.cause);
   return failure === null ? "" : TLS_REMEDIES[failure];
 }

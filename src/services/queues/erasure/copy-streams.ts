@@ -28,6 +28,8 @@ export interface CopyStreams {
   readonly letterStreams: readonly string[];
   /** Empty while the cluster has nodes of 0.11.0. */
   readonly finishedStreams: readonly string[];
+  /** The streams that the queues' settings name, or have named, each with the source of its queue. */
+  readonly targets: readonly { readonly name: string; readonly source: string }[];
 }
 
 export async function findCopyStreams(
@@ -41,6 +43,7 @@ export async function findCopyStreams(
   const queues: StreamEntry[] = [];
   const letterStreams = new Set<string>();
   const finishedStreams = new Set<string>();
+  const targets: { name: string; source: string }[] = [];
   const add = (streams: Set<string>, names: readonly string[] = []): void => {
     for (const name of names) for (const each of [streams, sources]) each.add(name);
   };
@@ -48,17 +51,23 @@ export async function findCopyStreams(
   for (const source of sources) {
     for (const queue of [...queuesOf(view, source)]) {
       queues.push(queue);
-      add(letterStreams, (await calls.letterStreams(queue.streamId, []))?.result);
-      if (supports(view, "furtherErasures")) add(finishedStreams, (await calls.finishedStreams(queue.streamId, []))?.result);
+      const letters = (await calls.letterStreams(queue.streamId, []))?.result;
+      const finished = supports(view, "furtherErasures") ? (await calls.finishedStreams(queue.streamId, []))?.result : undefined;
+      add(letterStreams, letters);
+      add(finishedStreams, finished);
+      // The stream of a setting comes before its forks.
+      for (const name of [letters?.[0], finished?.[0]]) if (name !== undefined) targets.push({ name, source });
     }
     add(letterStreams, withNamesOfForks(view, streamsOfDeletedQueues(view, source), []));
   }
-  return { sources: [...sources], queues, letterStreams: [...letterStreams], finishedStreams: [...finishedStreams] };
+  return { sources: [...sources], queues, letterStreams: [...letterStreams], finishedStreams: [...finishedStreams], targets };
 }
 
 /** Returns the tags of the streams of dead letters to which only jobs of `source` have come, through any number of queues. */
 export function laterTagsOf(view: View, source: string, { letterStreams }: CopyStreams): string[] {
-  const deletedSenders = new Map([source, ...letterStreams].flatMap((name) => deletedQueueIdsOf(view, name).map((id) => [id, name] as const)));
+  const deletedSenders = new Map(
+    [source, ...letterStreams].flatMap((name) => deletedQueueIdsOf(view, name).map((id) => [id, name] as const)),
+  );
   // Null stands for the source of any other deleted queue, whose letters may have been read.
   const sourceOfSender = (senderId: number): string | null => {
     const sender = liveEntry(view, senderId);

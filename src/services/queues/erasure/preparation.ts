@@ -22,23 +22,30 @@ interface PreparationDeps {
   readonly cluster: ClusterStreams;
 }
 
+/** What the caller of an erasure may do with other streams. */
+export interface ErasureRights {
+  mayErase(name: string): boolean;
+  /** Whether it may see the settings of the queues that read this stream. */
+  mayViewQueuesOf(source: string): boolean;
+}
+
 export interface PreparationCalls extends CopyStreamCalls {
   /** Resolves once the stream or topic has what the queue makes of the jobs that have ended so far. */
   readonly storeCopies: OwnerCall<[name: string], null>;
 }
 
 /**
- * Call it before the request's ends are read. `mayErase` tells whether the caller may erase another stream. Returns the names of the
+ * Call it before the request's ends are read. Returns the names of the
  * streams and topics of dead letters and finished jobs to which the erasure would go on.
  */
 export async function prepareErasure(
   deps: PreparationDeps,
   calls: PreparationCalls,
   name: string,
-  mayErase: (name: string) => boolean,
+  rights: ErasureRights,
 ): Promise<string[]> {
   if (!supports(deps.view, "furtherErasures")) return [];
-  const copyStreams = await requireErasableCopies(deps.view, calls, name, mayErase);
+  const copyStreams = await requireErasableCopies(deps.view, calls, name, rights);
   for (const queueId of await findSenders(deps, name)) await calls.storeCopies(queueId, [name]);
   return copyStreams;
 }
@@ -47,22 +54,25 @@ async function requireErasableCopies(
   view: View,
   calls: CopyStreamCalls,
   name: string,
-  mayErase: (name: string) => boolean,
+  { mayErase, mayViewQueuesOf }: ErasureRights,
 ): Promise<string[]> {
   const [first] = streamsOf(view, name);
   if (first === undefined) return [];
   const scopeId = first.segment?.topicId ?? first.streamId;
-  const { sources, letterStreams, finishedStreams } = await findCopyStreams(view, calls, scopeId, {
+  const { sources, letterStreams, finishedStreams, targets } = await findCopyStreams(view, calls, scopeId, {
     sources: deletedSourcesOf(view, first),
   });
   // A token for a source need not name the dead letters that its queues get by default.
   const defaults = new Set(sources.filter((source) => mayErase(source)).map(defaultDeadLetters));
   const names = [...letterStreams, ...finishedStreams].filter((each) => !streamsOf(view, each).some(isHiddenStream));
-  // The error has no name, because the token may not be allowed to see it.
-  if (names.some((each) => !mayErase(each) && !defaults.has(each))) {
+  const denied = new Set(names.filter((each) => !mayErase(each) && !defaults.has(each)));
+  if (denied.size > 0) {
+    // The error names only the streams that the token can also find in a queue's settings.
+    const visible = new Set(targets.filter(({ source }) => mayViewQueuesOf(source)).map((target) => target.name));
+    const needed = [...denied.intersection(visible)];
+    if (needed.length < denied.size) needed.push("the deadLetters and finishedJobs of its queues, and of the queues that read those");
     const problem = `queues copy the records of ${name} to other streams, which would lose those copies too`;
-    const remedy = "use a token that may also delete the deadLetters and finishedJobs of its queues, and of the queues that read those";
-    throw new PicoError("permission_denied", `${problem}; ${remedy}`);
+    throw new PicoError("permission_denied", `${problem}; use a token that may also delete ${needed.join(", ")}`);
   }
   const protectedName = names.find((each) => isProtectedName(view, each));
   if (protectedName !== undefined) throw protectedError(protectedName, `lose the copies of the records that are erased from ${name}`);

@@ -28,7 +28,7 @@ import { findCopyStreams, laterTagsOf } from "../erasure/copy-streams.ts";
 import { noteDeletedQueue } from "../erasure/deleted-queues.ts";
 import type { ErasureReach } from "../erasure/erased-copies.ts";
 import type { Search, SearchProgress } from "../erasure/erased-jobs.ts";
-import { type PreparationCalls, prepareErasure } from "../erasure/preparation.ts";
+import { type ErasureRights, type PreparationCalls, prepareErasure } from "../erasure/preparation.ts";
 import { type PlanCalls, type Remains, RemainsPlan } from "../erasure/remains-plan.ts";
 
 /** `removeSome` begins no further step after this long, so that its caller can turn to other work. */
@@ -109,9 +109,9 @@ export class ErasedJobRemoval {
   }
 
   /** Returns the streams of copies, and throws unless the caller may erase those too. Call it before the ends of a request are read. */
-  prepare(name: string, mayErase: (name: string) => boolean): Promise<string[]> {
+  prepare(name: string, rights: ErasureRights): Promise<string[]> {
     const { metadata, cluster } = this.deps;
-    return prepareErasure({ view: metadata.view, cluster }, this.calls, name, mayErase);
+    return prepareErasure({ view: metadata.view, cluster }, this.calls, name, rights);
   }
 
   /** Call it before a queue is deleted, so that later erasures find what it leaves. `owned` are the streams that are deleted with it. */

@@ -1,6 +1,8 @@
 /** Who may erase, and which keys a request stands for. */
 import { expect, test } from "bun:test";
+import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
+import { FakeProcess } from "../../../cli/fake-process.ts";
 import { AUTH, issue, ok, ROOT, send, statusOf } from "../../../services/auth/secure-cluster.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
@@ -20,6 +22,22 @@ test("erasing and following an erasure need the right to delete, and the right t
   expect(await statusOf(deleter, url)).toBe(404);
   expect(await statusOf(deleter, url, ERASE_C2)).toBe(200);
   expect([await statusOf(trimmer, url), await statusOf(deleter, url)]).toEqual([403, 200]);
+});
+
+test("a refusal names the streams of copies that the token lacks, if it may see the queue's settings", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  await new PicoClient({ url: node.pico, token: ROOT }).queue("orders").create({ deadLetters: "/failed", finishedJobs: "/finished" });
+  const scope = { streams: [{ prefix: "/orders" }, { prefix: "/finished" }], audiences: ["pico" as const] };
+  const erase = async (rights: object): Promise<string> => {
+    const self = new FakeProcess({ environment: { PICO_ENDPOINT: node.pico, PICO_TOKEN: await issue(node, { ...scope, ...rights }) } });
+    expect(await runProgram(["erase", "/orders", "--key", "c2", "--yes"], self)).toBe(1);
+    return self.errorText;
+  };
+  const errors = await erase({ groups: { stream: { read: true, write: true } } });
+  expect(errors).toEndWith("; use a token that may also delete /failed; get one with pico admin tokens issue\n");
+  const withoutView = await erase({ ops: ["delete"] });
+  expect(withoutView).toContain("may also delete the deadLetters and finishedJobs of its queues");
+  expect(withoutView).not.toContain("/failed");
 });
 
 test.each([["c2"], ['"c2"'], ['say "hi"\n'], ["\ufeffc2"]])("an erasure of %j removes exactly what a search for it finds", async (key) => {
