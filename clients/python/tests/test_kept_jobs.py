@@ -47,6 +47,11 @@ def test_an_id_leads_to_the_death_of_the_latest_job_once_its_letter_has_gone(que
     assert job.steps() == []
 
 
+def test_an_unknown_id_may_be_that_of_an_erased_job(queue):
+    with pytest.raises(PicoError, match="or it has been erased"):
+        queue.job(id="order-7").describe()
+
+
 def test_a_result_by_id_waits_for_the_new_job(queue, ref):
     queue.send({"order": 7}, id="order-7", output=True)
     with pytest.raises(TimeoutError):

@@ -40,7 +40,8 @@ export async function lookUpFinishedJob(self: ProgramProcess, open: OpenQueue, s
     if (latest !== null && status.outcome === "dead") return latest;
     // The record of a dead letter that was discarded is that of its death.
     if (latest !== null) return { ...latest, outcome: status.outcome ?? latest.outcome, endedAtMs: status.endedAtMs ?? latest.endedAtMs };
-    const reasons = "which may have ended just now, or before that stream's oldest record, or while the queue is stalled";
+    const reasons =
+      "which may have been erased, or have ended just now, or before that stream's oldest record, or while the queue is stalled";
     note(`${stream} has no record of the job, ${reasons}`);
   } catch (error) {
     if (!isStreamError(error)) throw error;

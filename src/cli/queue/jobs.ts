@@ -203,7 +203,8 @@ async function describeJob(job: PicoJob, call: CommandCall, open: OpenQueue): Pr
   const finished = await lookUpFinishedJob(call.self, open, status);
   await (finished === null ? printJobs(call, [status]) : printFinishedJob(call, finished, status));
   const { failedStep, bodyOmitted } = finished ?? status;
-  if (finished === null && status.outcome === "dead") printNote(call.self, DEAD_WITHOUT_LETTER);
+  if (finished?.erased) printNote(call.self, "the job has been erased");
+  else if (finished === null && status.outcome === "dead") printNote(call.self, DEAD_WITHOUT_LETTER);
   else if (bodyOmitted && !call.values.isOn("--json"))
     printNote(call.self, "the job's body was not kept, as happens to a payload or a large body");
   if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");

@@ -12,6 +12,8 @@ import { compileFilter, type FilterTerms } from "./record-filter.ts";
 
 /** A string cannot contain this, because its quotes are escaped. */
 const MEMBER_START = Buffer.from(',"body');
+/** The end of an erased job's record. No search can match its body, so it does not count as unread. */
+const ERASED_REST = 'Omitted":true,"erased":true}';
 const QUOTE = 0x22;
 /** How the member goes on. A body with a schema's frame may happen to be valid UTF-8. */
 const UNREAD_MEMBERS: readonly { readonly rest: string; readonly reason: OmissionReason }[] = [
@@ -21,7 +23,7 @@ const UNREAD_MEMBERS: readonly { readonly rest: string; readonly reason: Omissio
   { rest: 'Text":"\\u0001', reason: "framed" },
   { rest: 'Text":', reason: "not_json" },
 ];
-const REST_BYTES_MAX = 16;
+const REST_BYTES_MAX = ERASED_REST.length;
 /** Every one of those members starts with one of these. */
 const ANY_UNREAD_MEMBER = [...new Set(UNREAD_MEMBERS.map(({ rest }) => `${MEMBER_START}${rest.charAt(0)}`))];
 
@@ -63,5 +65,6 @@ function reasonOf({ batch: { bytes }, bodyStart, bodyLength }: RecordCursor): Om
   const restStart = start + MEMBER_START.length;
   if (start < 0 || json[restStart] === QUOTE) return null;
   const text = json.toString("latin1", restStart, restStart + REST_BYTES_MAX);
+  if (text === ERASED_REST) return null;
   return UNREAD_MEMBERS.find(({ rest }) => text.startsWith(rest))?.reason ?? null;
 }

@@ -4,6 +4,7 @@ import { runProgram } from "../../../src/cli/program.ts";
 import { PermanentError, PicoClient } from "../../../src/client/index.ts";
 import { FakeProcess } from "../../cli/fake-process.ts";
 import { AUTH, issue, ROOT } from "../../services/auth/secure-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 const node = await MemoryNode.start();
@@ -162,6 +163,29 @@ describe("a job with an id that has died", () => {
     await client.stream("/erased").erase(["anna"], { until: "unreadable" });
     await expect(job.describe()).rejects.toMatchObject({ code: "not_found" });
   });
+});
+
+test("no message gives a false reason for what an erasure has removed", async () => {
+  const queue = client.queue("forgotten");
+  await queue.create({ finishedJobs: "/forgotten-finished" });
+  const succeeded = await queue.send({ order: 7 }, { id: "order-7", key: "anna", output: true });
+  await queue.work(() => "paid", { untilEmpty: true });
+  const unfinished = await queue.send({ order: 8 }, { key: "anna" });
+  // Only a job that the queue has read gets a record.
+  await queue.receive();
+  await eventually(async () => (await Array.fromAsync(queue.finishedJobs({ id: "order-7" }))).length === 1);
+  await client.stream("/forgotten").erase(["anna"], { until: "unreadable" });
+  await eventually(async () => expect((await pico(`job forgotten ${unfinished}`)).errors).toBe("pico: the job has been erased\n"));
+
+  const onSkipped = mock();
+  for (const filter of [{ where: ".order = 8" }, { text: "anna" }]) {
+    expect(await Array.fromAsync(queue.finishedJobs({ ...filter, onSkipped }))).toEqual([]);
+  }
+  expect(onSkipped).not.toHaveBeenCalled();
+  expect((await pico("jobs forgotten --state done --where .order=8")).errors).not.toContain("skipped");
+  expect((await pico(`job forgotten ${succeeded}`)).errors).toContain("may have been erased");
+  await expect(queue.job(succeeded).result()).rejects.toThrow("erased");
+  await expect(queue.job({ id: "order-9" }).describe()).rejects.toThrow("or it has been erased");
 });
 
 describe("a search without a stream of finished jobs", () => {

@@ -44,7 +44,7 @@ class JobId:
         if outcome is not None:
             problem = f"the job with the id {self._text!r} has ended ({outcome}), so it cannot be changed"
             raise PicoError(f"{problem}; to run it again, send a new job", code="not_found")
-        reasons = "it has not been stored yet, or it has ended and is not kept (see the queue's keep_finished)"
+        reasons = "it has not been stored yet, or it has ended and is not kept (see the queue's keep_finished), or it has been erased"
         if _SQS_MESSAGE_ID.fullmatch(self._text):
             reasons += "; if it is an SQS MessageId, search with jobs(id=...)"
         raise PicoError(f"no job has the id {self._text!r}: {reasons}", code="not_found")

@@ -22,7 +22,7 @@ export type Removal = JobOutcome | "letterGone" | "lost" | "moved" | "withdrawn"
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   succeeded:
     "the job succeeded, but without a result: it was sent without the option output, its worker did not store one, or its output has " +
-    "expired or been discarded (if the queue keeps finished jobs, look there). Do not send it again",
+    "expired or been discarded or erased (if the queue keeps finished jobs, look there). Do not send it again",
   cancelled: "the job was cancelled",
   purged: "the job was purged",
   duplicate: "the job was dropped as a duplicate",
@@ -41,7 +41,7 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
     "If it has an id, look it up by that within deduplicationMs of its end",
   unknown:
     "the job is done without a result, and the queue does not remember how it ended. A result may have expired or been " +
-    "discarded, so the job may have succeeded",
+    "discarded or erased, so the job may have succeeded",
 };
 
 const REPEAT_ENDING = ',"repeat":true}';
