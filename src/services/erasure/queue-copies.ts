@@ -2,6 +2,23 @@
 import { formatCount } from "../../lib/format-count.ts";
 import type { CopyFacts } from "../../metadata/commands/copied-sources.ts";
 
+/** The facts that count what one erasure has removed. The others count what stays, and so may be the same for each erasure. */
+const REMOVED_COUNTS: ReadonlySet<string> = new Set<keyof CopyFacts>([
+  "deadLetterCount",
+  "keptJobCount",
+  "finishedRecordCount",
+  "clearedJobCount",
+]);
+
+/** Returns the facts of two erasures of one stream together. */
+export function combineFacts(left: CopyFacts, right: CopyFacts): CopyFacts {
+  const combined = { ...left };
+  for (const name of Object.keys(left) as (keyof CopyFacts)[]) {
+    combined[name] = REMOVED_COUNTS.has(name) ? left[name] + right[name] : Math.max(left[name], right[name]);
+  }
+  return combined;
+}
+
 export function listReached(copies: CopyFacts | null): string[] {
   if (copies === null) return [];
   const { deadLetterCount, keptJobCount, finishedRecordCount, clearedJobCount, clearedQueueCount } = copies;

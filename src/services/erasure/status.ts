@@ -1,12 +1,19 @@
 /** Describes one request, or all of a scope's requests that overlap, from the view. */
 import { sourcesOf } from "../../metadata/apply/erased-streams.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
-import { type Erasure, type ErasureRequests, type ErasureScope, type Following, isWithoutRequests } from "../../metadata/state/erasure.ts";
+import {
+  type Erasure,
+  type ErasureRequest,
+  type ErasureRequests,
+  type ErasureScope,
+  type Following,
+  isWithoutRequests,
+} from "../../metadata/state/erasure.ts";
 import { followingOf, isEarlierStage, progressFinder, type RequestProgress, slowerOf } from "../../metadata/state/request-progress.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { ErasureMilestone, ErasureStage, ErasureStatus } from "../../wire/erasure.ts";
 import { ticketNote } from "./erased-payloads.ts";
-import { listReached } from "./queue-copies.ts";
+import { combineFacts, listReached } from "./queue-copies.ts";
 import { listUnreached, type StorageSetup } from "./unreached.ts";
 
 /** The last milestone that an erasure has reached when it is in each stage. */
@@ -24,7 +31,8 @@ const ABANDONED_COPIES =
 type Activity = Pick<ErasureStatus, "stage" | "note" | "isFailing">;
 
 interface Summary extends Activity, Pick<ErasureStatus, "id" | "startedAtMs" | "keyCount" | "recordCount" | "requestId"> {
-  readonly following?: Following | undefined;
+  /** One for each erasure that has served the requests, and has made further ones. */
+  readonly followings?: readonly Following[];
 }
 
 const DONE: Activity = { stage: "done", note: "", isFailing: false };
@@ -34,9 +42,10 @@ export function describeErasure(view: View, setup: StorageSetup, scopeId: number
   const scope = tableExportOf(view, scopeId);
   const summary = scope === null ? null : summarize(view, scopeId, scope, requestId);
   if (summary === null) return null;
-  const { following, ...shown } = summary;
+  const { followings = [], ...shown } = summary;
   const sources = scope?.erasure?.sources ?? sourcesOf(view, scopeId);
-  const copies = following?.copies ?? null;
+  const facts = followings.flatMap((following) => following.copies ?? []);
+  const copies = facts.length === 0 ? null : facts.reduce(combineFacts);
   const leavesCopies = requestId === undefined && scope?.erasure !== undefined && isWithoutRequests(scope.erasure);
   const unreached = listUnreached(view, setup, scopeId, { sources, copies, leavesCopies });
   return {
@@ -44,7 +53,7 @@ export function describeErasure(view: View, setup: StorageSetup, scopeId: number
     historyTag: `${scopeId}-${view.lossHistory.tag ?? 0}`,
     milestone: MILESTONES[shown.stage],
     reached: listReached(copies),
-    unreached: following?.hasAbandonedCopies ? [ABANDONED_COPIES, ...unreached] : unreached,
+    unreached: followings.some(({ hasAbandonedCopies }) => hasAbandonedCopies) ? [ABANDONED_COPIES, ...unreached] : unreached,
   };
 }
 
@@ -58,9 +67,9 @@ function summarize(view: View, scopeId: number, scope: ErasureScope, requestId: 
   const request = erasureRequests.list.find((each) => each.requestId === requestId);
   // Only a request that has long been gone is removed.
   if (request === undefined) return { ...shown, ...DONE, requestId, keyCount: 0, recordCount: 0 };
-  const { keyCount, recordCount, erasureId } = request;
+  const { keyCount, recordCount } = request;
   const activity = activityOf(progressOf(request), requestId, scope);
-  return { ...shown, ...activity, requestId, keyCount, recordCount, following: followingOf(scope, erasureId) };
+  return { ...shown, ...activity, requestId, keyCount, recordCount, followings: followingsOf(scope, [request]) };
 }
 
 function summaryOfErasure({ id, startedAtMs, stage, keyCount, recordCount, note, isFailing }: Erasure): Summary {
@@ -86,8 +95,16 @@ function summaryOfAll(
     ...activity,
     keyCount: counted.reduce((sum, { keyCount }) => sum + keyCount, 0),
     recordCount: counted.reduce((sum, { recordCount }) => sum + recordCount, 0),
-    following: followingOf(scope, requests.findLast(({ leader }) => leader === null)?.erasureId ?? null),
+    followings: followingsOf(
+      scope,
+      requests.filter(({ leader }) => leader === null),
+    ),
   };
+}
+
+function followingsOf(scope: ErasureScope, requests: readonly ErasureRequest[]): Following[] {
+  const erasureIds = new Set(requests.map(({ erasureId }) => erasureId));
+  return [...erasureIds].flatMap((erasureId) => followingOf(scope, erasureId) ?? []);
 }
 
 function activityOf(progress: RequestProgress, requestId: number, ownScope: ErasureScope): Activity {

@@ -175,7 +175,7 @@ test("no message gives a false reason for what an erasure has removed", async ()
   await queue.receive();
   await eventually(async () => (await Array.fromAsync(queue.finishedJobs({ id: "order-7" }))).length === 1);
   await client.stream("/forgotten").erase(["anna"], { until: "unreadable" });
-  await eventually(async () => expect((await pico(`job forgotten ${unfinished}`)).errors).toBe("pico: the job has been erased\n"));
+  await eventually(async () => (await pico(`job forgotten ${unfinished}`)).errors === "pico: the job has been erased\n");
 
   const onSkipped = mock();
   for (const filter of [{ where: ".order = 8" }, { text: "anna" }]) {
@@ -186,6 +186,17 @@ test("no message gives a false reason for what an erasure has removed", async ()
   expect((await pico(`job forgotten ${succeeded}`)).errors).toContain("may have been erased");
   await expect(queue.job(succeeded).result()).rejects.toThrow("erased");
   await expect(queue.job({ id: "order-9" }).describe()).rejects.toThrow("or it has been erased");
+});
+
+test("the status of overlapping erasures counts the kept jobs of all", async () => {
+  const queue = await createQueue("overlapping");
+  const stream = client.stream("/overlapping");
+  for (const key of ["anna", "ben"]) await queue.send(1, { id: key, key });
+  await queue.work(() => {}, { untilEmpty: true });
+  expect(await Array.fromAsync(queue.finishedJobs({}))).toHaveLength(2);
+  for (const key of ["anna", "ben"]) await stream.erase([key], { until: "unreadable" });
+  const status = await (await fetch(`${node.pico}/_sys/erase/overlapping`)).json();
+  expect(status).toMatchObject({ keyCount: 2, reached: ["2 finished jobs"] });
 });
 
 describe("a search without a stream of finished jobs", () => {
