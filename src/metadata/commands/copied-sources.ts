@@ -25,8 +25,10 @@ export const CopyFacts = struct({
   queuesWithPausedKeys: varint,
   queuesWithChildren: varint,
   queuesWithParents: varint,
-  /** The records, outputs and steps that may be of erased jobs and stay, mostly because their key or first source is unknown. */
+  /** The dead letters and finished jobs that may be of erased jobs and stay, because their first source is unknown. */
   unattributedCount: varint,
+  /** The same for outputs and steps, mostly because their key or first source is unknown. */
+  unattributedResultCount: varint,
   /** The finished jobs that have an error, a result or steps, but no key, because their own records were gone when they ended. */
   keylessRecordCount: varint,
   /** The streams of copies that have exported files outside a table. */

@@ -31,7 +31,7 @@ export function listReached(copies: CopyFacts | null): string[] {
 }
 
 export function listUnreachedInQueues(copies: CopyFacts): string[] {
-  const { queuesWithChildren, queuesWithParents, queuesWithSchedules, queuesWithPausedKeys } = copies;
+  const { queuesWithChildren, queuesWithParents, queuesWithSchedules, queuesWithPausedKeys, unattributedResultCount } = copies;
   const { protectedStreamCount, unattributedCount, keylessRecordCount, exportedStreamCount, leftOutputCount } = copies;
   const queues = (count: number): string => formatCount(count, "queue");
   return withoutEmpty([
@@ -41,8 +41,13 @@ export function listUnreachedInQueues(copies: CopyFacts): string[] {
     ],
     [
       unattributedCount,
-      `${formatCount(unattributedCount, "item")} that queues cannot trace to a key and source, or cannot change; ` +
-        "erase their streams of dead letters and finished jobs too, and discard old results",
+      `${formatCount(unattributedCount, "record")} among dead letters or finished jobs that queues cannot trace to a key and source; ` +
+        "erase the keys in those streams too, and in the source of any job that has taken them as messages",
+    ],
+    [
+      unattributedResultCount,
+      `results or steps (${unattributedResultCount}) that queues cannot trace to a key and source, or cannot change; ` +
+        "let them expire, or run pico queue discard-results and erase the keys again",
     ],
     [
       keylessRecordCount,

@@ -218,7 +218,7 @@ describe("an erasure of a source", () => {
     await erase(queue);
     expect(bodiesOf(await second.dead())).toEqual(isShared ? ["secret", "unrelated"] : []);
     expect(await wordsIn(queue, "/second/dead")).toEqual(isShared ? ["secret", "unrelated"] : []);
-    expect(await unreachedOf(queue)).toEqual(isShared ? [expect.stringMatching(/^2 items/)] : []);
+    expect(await unreachedOf(queue)).toEqual(isShared ? [expect.stringMatching(/^2 records among /)] : []);
   });
 });
 

@@ -105,7 +105,7 @@ describe("an erasure of a source names", () => {
     await cluster.during(queue.node.core.queues.delete(queue.name, true));
     await erase(queue);
     expect(await wordsIn(queue, "/finished")).toEqual(["secret", "other"]);
-    expect(await unreachedOf(queue)).toEqual([expect.stringMatching(/^1 item /)]);
+    expect(await unreachedOf(queue)).toEqual([expect.stringMatching(/^1 record among /)]);
   });
 
   test("the finished jobs that release 0.11.0 has written with an error but without their key", async () => {
@@ -134,7 +134,7 @@ describe("an erasure of a source names", () => {
     await taker.ack();
     await cluster.clock.advance(5000);
     await erase(queue);
-    expect(await unreachedOf(queue)).toEqual([expect.stringMatching(/^1 item /)]);
+    expect(await unreachedOf(queue)).toEqual([expect.stringMatching(/^1 record among /)]);
     await erase(taker.queue);
     await expectBytesGone(taker.queue);
   });
