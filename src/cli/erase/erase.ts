@@ -128,6 +128,7 @@ async function follow(self: ProgramProcess, erasures: ErasureRequests, first: Er
     if (milestone === "unreadable" && hasMatchedNothing) {
       const causes = "a key may be mistyped, its records may be trimmed or erased already, or they may have the id only in their body";
       printNote(self, `no record matched: ${causes}. A fork may share them with its source; pico read --long shows their keys`);
+      printNote(self, "a job's id is not its key, which pico queue job QUEUE ID --json shows; a job that has no key cannot be erased");
       printNote(self, "the count leaves out trimmed records and the rows of a table, which are erased too");
     }
   }

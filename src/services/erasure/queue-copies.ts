@@ -2,6 +2,9 @@
 import { formatCount } from "../../lib/format-count.ts";
 import type { CopyFacts } from "../../metadata/commands/copied-sources.ts";
 
+const JOBS_WITHOUT_KEY =
+  "No erasure finds a job without a key; to remove those of a queue that have finished, set its keepFinishedMs to 0, and discard its results";
+
 /** The facts that count what one erasure has removed. The others count what stays, and so may be the same for each erasure. */
 const REMOVED_COUNTS: ReadonlySet<string> = new Set<keyof CopyFacts>([
   "deadLetterCount",
@@ -59,7 +62,10 @@ export function listUnreachedInQueues(copies: CopyFacts): string[] {
       `the exported files of ${formatCount(exportedStreamCount, "stream")} of dead letters or finished jobs; delete or rewrite them`,
     ],
     [leftOutputCount, `the results of ${formatCount(leftOutputCount, "job")} of deleted queues; delete their streams, or let them expire`],
-    [queuesWithChildren, `child jobs with another key or source, which ${queues(queuesWithChildren)} may have sent; erase those too`],
+    [
+      queuesWithChildren,
+      `child jobs with another key or source, which ${queues(queuesWithChildren)} may have sent; erase those too. ${JOBS_WITHOUT_KEY}`,
+    ],
     [
       queuesWithParents,
       `results in parents with another key or source, which ${queues(queuesWithParents)} may have returned; erase those too`,

@@ -57,7 +57,7 @@ describe("its output", () => {
   });
 
   test("says if no record matched, but not if a later erasure has hidden the count", async () => {
-    expect((await erase(["--key", "c2"], [{ ...GONE, recordCount: 0 }])).errors).toContain("no record matched");
+    expect((await erase(["--key", "c2"], [{ ...GONE, recordCount: 0 }])).errors).toMatch(/no record matched.*a job's id is not its key/s);
     expect((await erase(["--key", "c2"], [STARTED, { ...STARTED, id: 41 }])).errors).not.toContain("no record matched");
   });
 

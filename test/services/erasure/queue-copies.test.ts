@@ -17,3 +17,7 @@ test("results that cannot be traced get their own remedy, which names no stream"
   expect(line).toEndWith("run pico queue discard-results and erase the keys again");
   expect(line).not.toContain("dead letters");
 });
+
+test("the line about children has a remedy for those without a key", () => {
+  expect(listUnreachedInQueues({ ...NO_COPIES, queuesWithChildren: 1 })).toEqual([expect.stringMatching(/without a key.*keepFinishedMs/)]);
+});
