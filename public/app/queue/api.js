@@ -67,6 +67,9 @@ export async function lookUpId(name, id, signal) {
  */
 export async function findJobOrAbsence(name, ref, signal) {
   const { value, text, status, headers } = await sendForJson(jobPath(name, ref), { signal, accepted: [404] });
+  // Of a dead job whose letter has gone, the queue has no content, but its record among the finished jobs may.
+  if (value?.outcome === "dead")
+    return { ref: value.ref, state: "done", outcome: "dead", attempts: value.attempts, endedAt: value.endedAt };
   if (status !== 404) return value.state === "done" && value.seq !== undefined ? { ...value, isKept: true } : value;
   const subcode = headers.get("pico-subcode");
   if (subcode === "no_queue") throw responseError({ status, headers }, text);

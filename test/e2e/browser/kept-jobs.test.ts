@@ -38,6 +38,21 @@ describeInBrowser("kept jobs", () => {
     return queue;
   }
 
+  test(
+    "a dead job whose letter has gone has its body from the stream of finished jobs",
+    async () => {
+      const queue = await createQueue("declined", { finishedJobs: "/declined-ends" });
+      const ref = await queue.send({ city: "Porto" }, { id: "order-8" });
+      await queue.work(() => Promise.reject(new PermanentError("declined")), { untilEmpty: true, onError: () => {} });
+      await eventually("the letter is stored", async () => (await Array.fromAsync(queue.deadLetters())).length === 1);
+      await queue.purge({ dead: true });
+      expect(await queue.job(ref).describe()).toMatchObject({ state: "done", outcome: "dead" });
+      const page = await dashboard.open(`#/queues/declined?job=${ref}`);
+      await section(page, "Body").getByText("Porto").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
   test.each([
     ["without a stream", "orders", {}],
     ["beside a stream of finished jobs", "recorded", { finishedJobs: "/recorded-ends" }],

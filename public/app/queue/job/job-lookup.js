@@ -33,7 +33,7 @@ export function makeJobLookup({ name, ref, stream, redirect, render, signal }) {
 
   const resume = async () => {
     await search.run({ matches: 1 });
-    const mayHaveEndedElsewhere = search.jobs[0]?.outcome === "dead" && job.outcome === undefined && job.movedTo === undefined;
+    const mayHaveEndedElsewhere = search.jobs[0]?.outcome === "dead" && (job.outcome ?? "dead") === "dead" && job.movedTo === undefined;
     if (death !== undefined || !mayHaveEndedElsewhere || signal.aborted) return;
     [death] = search.jobs;
     search = new JobSearch(scanCopies(stream, name, death), render);
