@@ -57,7 +57,8 @@ export interface CopiedSources {
   readonly laterTags: readonly string[];
 }
 
-const NO_ORIGINS: CopyOrigins = { origins: [], isComplete: true };
+export const NO_ORIGINS: CopyOrigins = { origins: [], isComplete: true };
+export const UNKNOWN_ORIGINS: CopyOrigins = { origins: [], isComplete: false };
 
 /** A hash, because a stream of copies may have readers that are not meant to see the name. */
 export function sourceTagOf(source: string): string {
@@ -114,13 +115,23 @@ export function originMatcher({ requestedAtMs, sources }: CopiedSources): (origi
 
 /** Returns a test for whether a record is a copy of a covered job, through any number of queues. */
 export function copyMatcher(copied: CopiedSources): (record: CopyRecord) => boolean {
+  const areCovered = originsMatcher(copied);
+  return (record) => areCovered(originsOf(record));
+}
+
+/** The same for a record of which only the origins are left. */
+export function originsMatcher(copied: CopiedSources): (origins: CopyOrigins) => boolean {
   const isCovered = originMatcher(copied);
-  return (record) => {
-    const { origins, isComplete } = originsOf(record);
+  return ({ origins, isComplete }) => {
     if (origins.some(isCovered)) return true;
     const [first] = origins;
     return !isComplete && first !== undefined && copied.laterTags.includes(first.tag) && first.timestampMs <= copied.requestedAtMs;
   };
+}
+
+/** The inverse of `parseOrigins`. */
+export function originsToText({ origins, isComplete }: CopyOrigins): string {
+  return [...(isComplete ? [] : [INCOMPLETE_MARK]), ...origins.map(formatOrigin)].join(" ");
 }
 
 function formatOrigin({ tag, segmentId, offset, timestampMs }: CopyOrigin): string {
@@ -128,7 +139,7 @@ function formatOrigin({ tag, segmentId, offset, timestampMs }: CopyOrigin): stri
 }
 
 /** Any sender can set the header, so this leaves out what it cannot parse. */
-function parseOrigins(text: string): CopyOrigins {
+export function parseOrigins(text: string): CopyOrigins {
   const parts = text.split(" ", ORIGINS_MAX + 1);
   const origins = parts.flatMap((part) => {
     const [, tag, segmentId, offset, timestampMs] = ORIGIN_PATTERN.exec(part) ?? [];

@@ -1,5 +1,5 @@
 /** Tells a queue which of the jobs that it has results or steps of are erased, although their records may be gone. */
-import { originMatcher, sourceTagOf } from "../../../domain/copy-origins.ts";
+import { type CopyOrigins, originMatcher, originsMatcher, sourceTagOf } from "../../../domain/copy-origins.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import { type ErasedTarget, runningTargetsOf, targetsWithKey } from "../../../metadata/state/erasure-requests.ts";
@@ -16,9 +16,10 @@ export interface ErasedJobTest {
   hasKey(key: Uint8Array): boolean;
   /**
    * Whether the job with this key that was sent at `origin` is erased. It is not if it came after the request, or from another source. If
-   * the key is unknown, pass null, and this tells whether a job with one of the keys would be erased.
+   * the key is unknown, pass null, and this tells whether a job with one of the keys would be erased. `earlier` has the origins that were
+   * stored with the key.
    */
-  covers(origin: JobOrigin, key: Uint8Array | null): Promise<boolean>;
+  covers(origin: JobOrigin, key: Uint8Array | null, earlier: CopyOrigins): Promise<boolean>;
   /** Whether a dead letter or a kept job shows that the job at `origin` is erased. */
   names(origin: JobOrigin): Promise<boolean>;
 }
@@ -29,8 +30,8 @@ interface JobTestDeps {
 }
 
 /**
- * In a queue of the erased source, a job's origin decides. In a queue that reads copies, only the job's record says where it first came
- * from, so this looks for that record, the job's dead letter, and its kept job.
+ * In a queue of the erased source, a job's origin decides. In a queue that reads copies, the origins that were stored with the job's key
+ * do. If those are incomplete, this looks for the job's record, its dead letter, and its kept job.
  */
 export class QueueJobTest implements ErasedJobTest {
   /** The jobs with one of the keys that were left alone, because nothing says any more from which source they came. */
@@ -46,12 +47,13 @@ export class QueueJobTest implements ErasedJobTest {
     return this.#targetsOf(key).length > 0;
   }
 
-  async covers(origin: JobOrigin, key: Uint8Array | null): Promise<boolean> {
+  async covers(origin: JobOrigin, key: Uint8Array | null, earlier: CopyOrigins): Promise<boolean> {
     const { view, state } = this.context;
     const { source } = state.config.settings;
     const tag = sourceTagOf(source);
-    const rules = this.#targetsOf(key).map((target) => copiedSourcesOf(view, this.reach.scopeId, target));
-    if (rules.some((rule) => originMatcher(rule)({ tag, ...origin }))) return true;
+    const rules = this.#targetsOf(key).map((target) => copiedSourcesOf(view, this.reach.scopeId, target, this.reach.laterTags));
+    if (rules.some((rule) => originMatcher(rule)({ tag, ...origin }) || originsMatcher(rule)(earlier))) return true;
+    if (earlier.isComplete) return false;
     const isErasedSource = rules.some(({ sources }) => sources.some(({ tags }) => tags.includes(tag)));
     const mayBeCopy = !isErasedSource || origin.segmentId === PRIVATE_SEGMENT_ID || this.reach.letterStreams.includes(source);
     if (rules.length === 0 || !mayBeCopy) return false;

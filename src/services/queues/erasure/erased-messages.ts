@@ -8,6 +8,7 @@ import { MIB } from "../../../lib/units.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import type { StoredCopy } from "../results/storage/job-stream-eraser.ts";
 import type { JobStreamsContext } from "../results/storage/job-streams.ts";
+import { withUnknownOrigins } from "../state/format/job-key.ts";
 import { fromStepRecord, messageRefOf, toStepRecord } from "../workflows/steps/step-format.ts";
 import type { StepStreams } from "../workflows/steps/step-streams.ts";
 import type { JobVerdicts } from "./job-verdicts.ts";
@@ -46,9 +47,11 @@ export class ErasedMessages {
   async #findRefs(steps: StoredCopy): Promise<Set<string>> {
     const refs = new Set<string>();
     if (this.context.state.totals.taken === undefined) return refs;
+    // A message has its taker's key, but may be a copy from another source.
+    const jobKey = steps.jobKey === undefined || steps.jobKey === null ? steps.jobKey : withUnknownOrigins(steps.jobKey);
     for await (const text of steps.texts() ?? this.#read(steps.name)) {
       const message = storedMessageOf(text);
-      if (message !== null && (await this.verdicts.of(message.origin, steps.jobKey)) === "erased") refs.add(message.ref);
+      if (message !== null && (await this.verdicts.of(message.origin, jobKey)) === "erased") refs.add(message.ref);
     }
     return refs;
   }

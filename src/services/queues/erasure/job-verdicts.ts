@@ -2,6 +2,7 @@
  * Decides whether the job of an output or of steps is erased. Its key is normally stored with them. If it is not, as for those of release
  * 0.11.0, the job is erased if a dead letter or a kept job says so, or if its record has left a gap that nothing else can have made.
  */
+import { type CopyOrigins, UNKNOWN_ORIGINS } from "../../../domain/copy-origins.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import { intactFromOf } from "../../../metadata/state/thinned-base.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
@@ -9,7 +10,7 @@ import { erasedEndOf, type QueueContext } from "../core/context.ts";
 import type { DeadLetterIndex } from "../dead-letters/lookup-index.ts";
 import { PRIVATE_SEGMENT_ID } from "../definitions/private-jobs.ts";
 import type { Position } from "../state/entries/entry.ts";
-import { bytesOfJobKey, type JobKey } from "../state/format/job-key.ts";
+import { bytesOfJobKey, type JobKey, originsOfJobKey } from "../state/format/job-key.ts";
 import type { ErasedJobTest } from "./erased-job-test.ts";
 
 /**
@@ -37,12 +38,12 @@ export class JobVerdicts {
     if (jobKey === null || !this.mayHaveErasedKey(jobKey)) return "stays";
     // The erased jobs have been cancelled, so this copy has been appended after the request.
     if (state.entries.findCopy(origin) !== undefined || state.deferred.findCopy(origin) !== undefined) return "stays";
-    return jobKey === undefined ? this.#withoutKey(origin) : this.#withErasedKey(origin, bytesOfJobKey(jobKey));
+    return jobKey === undefined ? this.#withoutKey(origin) : this.#withErasedKey(origin, bytesOfJobKey(jobKey), originsOfJobKey(jobKey));
   }
 
-  async #withErasedKey(origin: JobOrigin, key: Uint8Array): Promise<Verdict> {
+  async #withErasedKey(origin: JobOrigin, key: Uint8Array, earlier: CopyOrigins): Promise<Verdict> {
     const { state, records } = this.context;
-    if (!(await this.erased.covers(origin, key))) return "stays";
+    if (!(await this.erased.covers(origin, key, earlier))) return "stays";
     const position = state.firstPositionOf(origin);
     if (position === null || !state.hasJobAt(position)) return "erased";
     const record = await records.loadOne(position);
@@ -55,7 +56,7 @@ export class JobVerdicts {
     const { state, records } = this.context;
     const position = state.firstPositionOf(origin);
     const entry = position === null ? undefined : state.entries.find(position.streamId, position.offset);
-    if (entry?.sentAtMs === origin.timestampMs || !(await this.erased.covers(origin, null))) return "stays";
+    if (entry?.sentAtMs === origin.timestampMs || !(await this.erased.covers(origin, null, UNKNOWN_ORIGINS))) return "stays";
     if (await this.erased.names(origin)) return "erased";
     if (position !== null && state.isSource(position.streamId) && !state.isRemoved(position)) {
       const record = await records.loadOne(position);
@@ -68,7 +69,7 @@ export class JobVerdicts {
   }
 
   async #isErasedCopy(origin: JobOrigin, key: Uint8Array | null): Promise<boolean> {
-    return key !== null && this.erased.hasKey(key) && (await this.#withErasedKey(origin, key)) === "erased";
+    return key !== null && this.erased.hasKey(key) && (await this.#withErasedKey(origin, key, UNKNOWN_ORIGINS)) === "erased";
   }
 
   #isGapOfErasure(origin: JobOrigin, { streamId, offset }: Position): boolean {

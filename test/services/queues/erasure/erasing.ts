@@ -1,6 +1,7 @@
 /** Erases a key from a queue's source, and follows the erasure on a manual clock. */
 import { expect, spyOn } from "bun:test";
 import { tableExportOf } from "../../../../src/metadata/apply/table-scope.ts";
+import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import { ErasedJobRemoval } from "../../../../src/services/queues/service/erased-job-removal.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../../src/wire/queue-settings.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -40,6 +41,15 @@ export function holdRemoval(stage = "readers") {
   const { removeSome } = ErasedJobRemoval.prototype;
   return spyOn(ErasedJobRemoval.prototype, "removeSome").mockImplementation(async function (scopeId) {
     return tableExportOf(this.deps.metadata.view, scopeId)?.erasure?.stage !== stage && removeSome.call(this, scopeId);
+  });
+}
+
+/** Until the result is disposed of, dead letters are written as in release 0.11.0. */
+export function withoutOriginsInLetters() {
+  const { appendCopies } = ClusterStreams.prototype;
+  return spyOn(ClusterStreams.prototype, "appendCopies").mockImplementation(function (name, source, records, ...others) {
+    const old = records.map((record) => ({ ...record, headers: record.headers.filter((header) => header.name !== "pico-origins") }));
+    return appendCopies.call(this, name, source, old, ...others);
   });
 }
 

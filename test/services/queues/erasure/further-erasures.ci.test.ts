@@ -27,20 +27,12 @@ import {
   untilTrimmed,
   untilUnreadable,
   WITH_DEAD_LETTER_QUEUE,
+  withoutOriginsInLetters,
   wordsIn,
 } from "./erasing.ts";
 
 const LATER = { ...ERASED, body: "later" };
 const UNRELATED = { ...ERASED, body: "unrelated" };
-
-/** Until the result is disposed of, dead letters are written as in release 0.11.0. */
-function withoutOrigins() {
-  const { appendCopies } = ClusterStreams.prototype;
-  return spyOn(ClusterStreams.prototype, "appendCopies").mockImplementation(function (name, source, records, ...others) {
-    const old = records.map((record) => ({ ...record, headers: record.headers.filter((header) => header.name !== "pico-origins") }));
-    return appendCopies.call(this, name, source, old, ...others);
-  });
-}
 
 describe("an erasure of a source", () => {
   test("removes the bytes of its dead letters, reruns, kept jobs and finished jobs, and says so", async () => {
@@ -129,6 +121,33 @@ describe("an erasure of a source", () => {
     await expectBytesGone(queue);
   });
 
+  test.each([
+    ["another source's dead letter", true],
+    ["a job that was sent straight to it", false],
+  ])("removes the result of its dead letter from a queue that has nothing else of it, but not that of %s", async (_, isShared) => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
+    const reader = await createSibling(queue, "failed", { keepFinishedMs: 0, trim: true });
+    const succeed = async (result) => {
+      const { ref, receipt } = await reader.receiveOne();
+      await reader.call("POST", `/messages/${ref}/output`, { receipt, result });
+      await reader.settle({ ack: [receipt] });
+      return ref;
+    };
+    await postDead(queue, { ...ERASED, output: true });
+    await succeed(ERASED.body);
+    const job = { ...UNRELATED, output: true };
+    await (isShared ? postDead(await createSibling(queue, "unrelated", { deadLetters: "/failed" }), job) : reader.post(job));
+    const ref = await succeed(UNRELATED.body);
+    await untilTrimmed(reader);
+    const restarted = await queue.restart();
+    await erase(restarted);
+    await expectBytesGone(restarted);
+    const output = await new JobRequests(cluster, restarted.node, "failed").call("GET", `/messages/${ref}/output`);
+    expect(JSON.stringify(output)).toContain(UNRELATED.body);
+    expect(await unreachedOf(restarted)).toEqual([]);
+  });
+
   test("follows finished jobs into the queues that read them", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
@@ -209,7 +228,7 @@ describe("an erasure of a source", () => {
     const queue = await JobRequests.create(cluster, { deadLetters: "/second" });
     const second = await createSibling(queue, "second");
     {
-      using _old = withoutOrigins();
+      using _old = withoutOriginsInLetters();
       await postDead(queue, ERASED);
       if (isShared) await postDead(await createSibling(queue, "unrelated", { deadLetters: "/second" }), UNRELATED);
       await postDead(second);

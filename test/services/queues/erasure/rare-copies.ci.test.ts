@@ -5,7 +5,19 @@ import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { Family } from "../workflows/children/family.ts";
 import { Taker } from "../workflows/messages/takers.ts";
-import { createSibling, ERASED, erase, expectBytesGone, NO_JOBS, OTHER, postDead, postDone, unreachedOf, wordsIn } from "./erasing.ts";
+import {
+  createSibling,
+  ERASED,
+  erase,
+  expectBytesGone,
+  NO_JOBS,
+  OTHER,
+  postDead,
+  postDone,
+  unreachedOf,
+  withoutOriginsInLetters,
+  wordsIn,
+} from "./erasing.ts";
 
 /** Until the result is disposed of, finished jobs are written as in release 0.11.0. */
 function withoutOrigins() {
@@ -75,7 +87,8 @@ describe("an erasure of a source removes", () => {
 });
 
 describe("an erasure of a source names", () => {
-  test("a result that may be of a deleted queue's dead letter, and leaves it", async () => {
+  test("a result that may be of a deleted queue's dead letter from release 0.11.0, and leaves it", async () => {
+    using _ = withoutOriginsInLetters();
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
     const unrelated = await createSibling(queue, "unrelated", { deadLetters: "/failed" });

@@ -11,8 +11,10 @@
  * Only `results/storage/` changes this table, and decides when they move. Each change is stored as a row (`InlineRow`), which either adds
  * records to one inline stream, or says that the stream has left.
  */
+
 import { formatRegistration } from "../../../../domain/identity/registration.ts";
 import { MIB } from "../../../../lib/units.ts";
+import { sizeOfJobKey } from "../format/job-key.ts";
 import type { CommandPosition, InlineRecordsRow, InlineRow, QueueRecord } from "../format/record.ts";
 import type { RecordPart, StateTable } from "../format/state-table.ts";
 
@@ -48,7 +50,7 @@ export function sizeOfTexts(texts: readonly string[]): number {
 
 /** Returns the size that these records have once they are inline. */
 export function sizeOfStream({ name, texts, jobKey }: Pick<InlineStream, "name" | "texts" | "jobKey">): number {
-  return STREAM_OVERHEAD_BYTES + name.length + (jobKey?.length ?? 0) + sizeOfTexts(texts);
+  return STREAM_OVERHEAD_BYTES + name.length + sizeOfJobKey(jobKey) + sizeOfTexts(texts);
 }
 
 export class InlineStreams implements StateTable {
@@ -170,7 +172,7 @@ export class InlineStreams implements StateTable {
     if (stream.jobKey === undefined) {
       // A marker may outlast the erasure of its job.
       stream.jobKey = isMarker(stream) ? null : row.jobKey;
-      addedBytes += stream.jobKey?.length ?? 0;
+      addedBytes += sizeOfJobKey(stream.jobKey);
     }
     stream.sizeBytes += addedBytes;
     this.#sizeBytes += addedBytes;

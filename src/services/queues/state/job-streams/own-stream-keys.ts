@@ -14,7 +14,7 @@ const ROW_BYTES = 200;
 const SNAPSHOT_ROWS = 200;
 
 export class OwnStreamKeys implements StateTable {
-  readonly #byName = new Map<string, string | null>();
+  readonly #byName = new Map<string, OwnStreamKeyRow["jobKey"]>();
   readonly #changedRows: OwnStreamKeyRow[] = [];
 
   get size(): number {
@@ -35,7 +35,7 @@ export class OwnStreamKeys implements StateTable {
 
   /** Does nothing if the key is unknown. */
   set(name: string, jobKey: JobKey): void {
-    if (jobKey === undefined || jobKey === this.find(name)) return;
+    if (jobKey === undefined || Bun.deepEquals(jobKey, this.find(name))) return;
     this.#byName.set(name, jobKey);
     this.#changedRows.push({ name, jobKey });
   }

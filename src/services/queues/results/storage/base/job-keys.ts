@@ -75,7 +75,7 @@ export class JobKeys {
     const record = position === null ? null : await records.loadOne({ streamId: position.streamId, offset: position.offset });
     // A dead letter, a copy and a private job have the job's key, but a later time.
     const isOfJob = entry !== undefined || origin.segmentId === PRIVATE_SEGMENT_ID || record?.timestampMs === origin.timestampMs;
-    const jobKey = record !== null && isOfJob ? toJobKey(record.key) : undefined;
+    const jobKey = record !== null && isOfJob ? toJobKey(record) : undefined;
     if (jobKey === undefined) return;
 
     const inline = state.inlineStreams.find(name);

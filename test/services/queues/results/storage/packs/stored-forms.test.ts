@@ -146,6 +146,15 @@ test("a pack of parked records of a later version is refused", () => {
   expect(() => decodeParkedPack(record, "parked c-0")).toThrow("record 3 of parked c-0 has version 2");
 });
 
+test("the key of a job that is a copy is pinned with its origins", () => {
+  const jobKey = { key: "ann", origins: "? a-0-1-2" };
+  const record = { inline: [{ ...RECORDS, texts: [], timesMs: [], jobKey }], ownStreamKeys: [{ name: "steps c-0-4-5", jobKey }] };
+  const stored = '{"key":"ann","origins":"? a-0-1-2"}';
+  const golden = `{"version":10,"inline":[[0,"/a/output/c-0-1-5",1,[],[],7,300,"2-3",1,0,${stored}]],"ownStreamKeys":[["steps c-0-4-5",${stored}]]}`;
+  expect(textOf(record)).toBe(golden);
+  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toMatchObject({ inline: [{ jobKey }], ownStreamKeys: [{ jobKey }] });
+});
+
 test("a job's key is pinned in each place, and differs from having none and from being unknown", () => {
   const keys = ["ann\xff", null, undefined];
   const record = { inline: keys.map((jobKey) => ({ ...RECORDS, texts: [], timesMs: [], jobKey })) };
@@ -159,7 +168,9 @@ test("a job's key is pinned in each place, and differs from having none and from
   const outputs = keys.map((jobKey, offset) => ({ origin: { segmentId: 0, offset, timestampMs: 5 }, texts: ["7"], timesMs: [6], jobKey }));
   const { body } = encodePack({ segmentId: 0, block: 0, previous: null, firstPackedAtMs: 8 }, outputs);
   const jobs = '[[0,5,[1],"annÿ"],[1,5,[1],0],[2,5,[1]]]';
-  expect(Buffer.from(body).toString()).toBe(`{"version":1,"segmentId":0,"block":0,"previous":null,"firstPackedAtMs":8,"jobs":${jobs}}\n7\n7\n7\n`);
+  expect(Buffer.from(body).toString()).toBe(
+    `{"version":1,"segmentId":0,"block":0,"previous":null,"firstPackedAtMs":8,"jobs":${jobs}}\n7\n7\n7\n`,
+  );
   const pack = decodePack({ offset: 18, timestampMs: 9, body }, "results c-300");
   expect([pack.packedAtMs, ...pack.jobs.map(({ jobKey }) => jobKey)]).toEqual([8, ...keys]);
 
