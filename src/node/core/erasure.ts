@@ -17,7 +17,7 @@ interface Services extends Pick<EraserDeps, "cluster" | "isAllowed" | "isServing
 }
 
 export function createEraser(context: NodeContext, { merging, gc, sweeper }: StoreMaintenance, services: Services): Eraser {
-  const { store, wal, metadata, budgets } = context;
+  const { store, wal, metadata, mirror, budgets } = context;
   const { clusterId, merging: settings = mergeSettingsFor(budgets) } = context.settings;
   const storesOf: EraserDeps["storesOf"] = (scopeIds) => {
     // The root of the files is not opened until something is exported.
@@ -34,7 +34,7 @@ export function createEraser(context: NodeContext, { merging, gc, sweeper }: Sto
     sweeper,
     storesOf,
     eraseRemains: (scopeId) => services.queues.eraseRemains(scopeId),
-    deleteLateTableFiles: (scopeId) => deleteLateTableFiles({ metadata, store: services.fileStore }, scopeId),
+    deleteLateTableFiles: (scopeId) => deleteLateTableFiles({ metadata, mirror, store: services.fileStore }, scopeId),
   });
 }
 

@@ -29,6 +29,7 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { DropResult, StoredTable, StoredTables } from "../../wire/tables.ts";
 import { isProtectedName, protectedError, settingsOfName } from "../streams/protection.ts";
 import type { StreamIdAllocator } from "../streams/service/id-allocator.ts";
+import { awaitMirror, type MirrorDeps } from "./await-mirror.ts";
 import type { FileStore, TableDropService } from "./file-service.ts";
 import { deleteTableFiles, findTableIds } from "./iceberg/stored-tables.ts";
 import { TableDirectory } from "./iceberg/table-directory.ts";
@@ -42,7 +43,7 @@ const DELETE_WAIT_MS = 20_000;
 /** A commit or a merge that began before the drop has ended by then, with all its retries. */
 export const LATE_FILES_MS: number = 15 * 60_000;
 
-export interface TableDropsDeps {
+export interface TableDropsDeps extends MirrorDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata & { readonly clusterIdentity: string };
@@ -152,8 +153,9 @@ export class TableDrops implements TableDropService {
   }
 
   /** A backup that began before the drop still copies the files. */
-  #deleteFiles(directory: string): Promise<number | null> {
+  async #deleteFiles(directory: string): Promise<number | null> {
     const { metadata, store, stopping } = this.deps;
+    await awaitMirror(this.deps);
     return deleteTableFiles(store, directory, () => !isGcHeld(metadata) && !stopping.aborted);
   }
 

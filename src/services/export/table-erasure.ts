@@ -23,6 +23,7 @@ import type { Erasure } from "../../metadata/state/erasure.ts";
 import { erasureMark, hasErasureMark } from "../../metadata/state/erasure-mark.ts";
 import { type ErasedTarget, runningTargetsOf } from "../../metadata/state/erasure-requests.ts";
 import { isStaleFile, type TableExport, type TablePointer } from "../../metadata/state/table-export.ts";
+import { awaitMirror, type MirrorDeps } from "./await-mirror.ts";
 import { columnsOfCopy } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
 import { streamDirectory } from "./formats/paths.ts";
@@ -47,7 +48,7 @@ const WAITING_FOR_FILES = "waiting for the table's latest files to be committed"
 const WAITING_FOR_MEMORY = "waiting for free memory to search the table's files";
 const WAITING_FOR_BACKUP = "waiting for a backup to end, because nothing is deleted during one";
 
-interface LeftoverDeps {
+interface LeftoverDeps extends MirrorDeps {
   readonly metadata: Metadata & { readonly clusterIdentity: string };
   readonly store: FileStore;
 }
@@ -217,23 +218,27 @@ export async function deleteLateTableFiles(deps: LeftoverDeps, scopeId: number):
   return deleteLeftovers(deps, table, await table.directory.readVersion(table.pointer.version));
 }
 
-async function deleteDroppedTables({ metadata, store }: LeftoverDeps, scopeId: number): Promise<boolean> {
+async function deleteDroppedTables(deps: LeftoverDeps, scopeId: number): Promise<boolean> {
+  const { metadata, store } = deps;
   const scope = tableExportOf(metadata.view, scopeId);
   if (scope === null) return true;
   const directories = dropNotices(metadata.view).filter(mayHaveFiles).map(directoryOfNotice);
   for (const directory of directories.filter((each) => streamDirectoryOfKey(each) === streamDirectory(scope.name))) {
+    await awaitMirror(deps);
     if ((await deleteTableFiles(store, directory, () => !isGcHeld(metadata))) === null) return false;
   }
   return true;
 }
 
-async function deleteLeftovers({ metadata, store }: LeftoverDeps, { scopeId, directory }: Table, version: TableVersion): Promise<boolean> {
+async function deleteLeftovers(deps: LeftoverDeps, { scopeId, directory }: Table, version: TableVersion): Promise<boolean> {
+  const { metadata, store } = deps;
   const isLatest = (): boolean => erasureMark(tableExportOf(metadata.view, scopeId)?.erasure) === version.erasureMark;
   // A table that was started after the stage has never had the rows.
   if (!isLatest()) return true;
   return deleteUnlistedFiles(store, directory, version, async () => {
     // The files of a later erasure lack this one's mark, so the listing must be older than the view.
     await metadata.catchUp();
+    await awaitMirror(deps);
     return isLatest() && !isGcHeld(metadata);
   });
 }

@@ -69,7 +69,8 @@ test("a drop that fails halfway is completed after a restart, and the server the
 test("the last stage of an erasure does not end while a dropped table has files", async () => {
   using stage = await startWithRow();
   const { scopeId } = stage.table();
-  const deleteLateFiles = () => stage.wait(deleteLateTableFiles({ metadata: stage.core.metadata, store: stage.store }, scopeId));
+  const deps = { metadata: stage.core.metadata, mirror: null, store: stage.store };
+  const deleteLateFiles = () => stage.wait(deleteLateTableFiles(deps, scopeId));
   stage.store.failsDeletes = true;
   await expect(stage.drop()).rejects.toThrow("access denied");
   await expect(deleteLateFiles()).rejects.toThrow("access denied");

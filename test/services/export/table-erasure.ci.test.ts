@@ -215,6 +215,17 @@ test("a damaged file is reported, and does not stop the node", async () => {
   await expectErased(stage);
 });
 
+test("nothing is deleted until the mirror has the commit, because a restore from it needs the earlier version", async () => {
+  using stage = await startWithRows({ isMirrored: true });
+  const keys = [...stage.store.keys];
+  const cover = spyOn(stage.core.mirror, "cover").mockResolvedValue(false);
+  await stage.startErasure();
+  await expectStuck(stage, "waiting for the mirror", true);
+  expect([keys.filter((key) => !stage.store.keys.has(key)), await stage.column(SEQ)]).toEqual([[], [1n]]);
+  cover.mockRestore();
+  await expectErased(stage);
+});
+
 test("nothing is deleted during a backup, and the note that says so replaces a failure", async () => {
   using stage = await startWithRows();
   stage.store.fault = { keys: /merged/, when: "before" };

@@ -80,12 +80,14 @@ export async function startTableStage({
   format = "iceberg" as FilesChange["format"],
   log = collectedLog,
   commandVersion = COMMAND_VERSION,
+  isMirrored = false,
 } = {}) {
   const clock = new ManualClock(Date.UTC(2030, 0, 1, 23, 58));
   const store = new TestFileStore(root);
   const tableUpkeep = { snapshotsMax, openDayMs: 86_400_000, dayQuietMs: 10_000 };
   const registry = new FakeRegistry();
-  const deps = { ...memoryBackends(clock), log, schemaRegistry: registry, fileStore: store, settings: { ...coreSettings(), tableUpkeep } };
+  const settings = { ...coreSettings(), tableUpkeep, isMirrored };
+  const deps = { ...memoryBackends(clock), log, schemaRegistry: registry, fileStore: store, settings };
   const stage = {
     clock,
     store,
