@@ -10,6 +10,7 @@ import { ServiceOutage } from "../actors/service-outage.ts";
 import { FileChecker } from "../checkers/file-checker.ts";
 import type { Actor } from "../clients/stage.ts";
 import type { FileOptions } from "./file-options.ts";
+import { JOB_ERASURE_PREFIX } from "./job-erasure-options.ts";
 import type { TopicScenarioDeps } from "./topic-scenario.ts";
 
 /** Much longer than an interval, the longest backoff and all the steps of the database's clock. */
@@ -56,10 +57,13 @@ export class FileScenario {
     } while (this.checker.findAnyMissing() !== null);
   }
 
-  /** A restore takes the export back, so its operator moves the files away. Later files may repeat records and are not checked. */
+  /**
+   * A restore takes the export back, so its operator moves the files away. Later files may repeat records and are not checked. The tables of
+   * erased queues stay, because an erasure cannot end while its table is missing.
+   */
   moveFilesAway(): void {
     const { fileRoot } = this.deps.cluster;
-    fileRoot.files.clear();
+    for (const key of fileRoot.files.keys()) if (!key.includes(JOB_ERASURE_PREFIX)) fileRoot.files.delete(key);
     this.checker.tables = null;
     fileRoot.onCreate = () => {};
   }
