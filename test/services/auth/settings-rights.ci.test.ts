@@ -52,6 +52,8 @@ describe("a queue", () => {
     { setting: "outputTtlMs", to: 600_000 },
     { setting: "hideErrors", to: false },
     { setting: "finishedJobs", to: "/finished", also: ["append"] },
+    { setting: "keepFinishedMs", to: 172_800_000 },
+    { setting: "keepFinishedMs", to: 0, also: ["trim"] },
     { setting: "concurrencyMax", to: 5 },
     { setting: "keyConcurrencyMax", to: 5 },
     { setting: "keyRateMax", to: 5 },

@@ -77,7 +77,8 @@ test("a full archive deletes nothing for a cluster that has lost data, or for an
     await node.create("/lost");
     await node.store("/lost", "lost");
   });
-  fs.rmSync(filesIn(site.data, "**/payloads/**").find((path) => fs.statSync(path).size === "lost".length));
+  // The note of the record's key has the same bytes as its payload.
+  for (const path of filesIn(site.data, `**/payloads/*/*/*-${Bun.SHA256.hash("lost", "hex")}`)) fs.rmSync(path);
   expect(await stage.backUp("--keep", "1")).toMatch(/^1 .*No generation was deleted to make room, because the cluster lacks data/s);
   fs.rmSync(site.data, { recursive: true });
   await site.run((node) => node.create("/other"));
