@@ -87,7 +87,11 @@ test("the wait outlasts a long outage, unless the client limits its retries", as
 
 test("it follows its own request, whatever id the server shows meanwhile", async () => {
   const own = { requestId: 3 };
-  const { server, stream } = serve([{ ...STARTED, ...own }, { ...UNREADABLE, ...own }, { ...GONE, ...own, id: 41, recordCount: 4 }]);
+  const { server, stream } = serve([
+    { ...STARTED, ...own },
+    { ...UNREADABLE, ...own },
+    { ...GONE, ...own, id: 41, recordCount: 4 },
+  ]);
   expect(await stream.erase("c2")).toEqual({ ...GONE, ...own, recordCount: 4 });
   expect(server.queries).toEqual(["", "?request=3", "?request=3"]);
 });

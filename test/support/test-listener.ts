@@ -2,16 +2,16 @@
  * Serves a stream service through the real listeners of both protocols, on loopback. Options set the other dependencies, such
  * as the clock and the live-read limits.
  */
-import { BufferPool } from "../../src/lib/buffer-pool.ts";
-import { MIB } from "../../src/lib/units.ts";
 import { createDurableStreamsListener } from "../../src/api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../../src/api/http/pico/listener.ts";
 import type { ProtocolContext, ProtocolSettings } from "../../src/api/http/pipeline/context.ts";
 import { RequestBodies } from "../../src/api/http/server/request-body.ts";
 import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/domain/limits.ts";
 import { WorkQueue } from "../../src/lib/async/work-queue.ts";
+import { BufferPool } from "../../src/lib/buffer-pool.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { CATCH_UP_BYTES } from "../../src/node/config/limits.ts";
 import type { OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
 import { NO_EFFECTS } from "../../src/services/streams/protection.ts";

@@ -171,8 +171,8 @@ test.each(["deadLetters", "finishedJobs"])(
     const node = await group.start(1);
     await create(node, "/dead");
     await settled(node.queues.create("s", { [setting]: "/dead" }));
-  // An object with the queue's own records is rewritten in any case.
-  await upload(node);
+    // An object with the queue's own records is rewritten in any case.
+    await upload(node);
     await putCopy(node, "/dead", "ann=secret", "/s", 0);
     await create(node, "/other", [FILLER]);
     await upload(node);

@@ -39,7 +39,8 @@ export async function noteDeletedQueue({ clock, metadata }: DeleteDeps, { queueI
   if (first === undefined) return;
   // Null removes an option.
   const options: Record<string, true | null> = {};
-  for (const earlierId of idsInOptions(first, QUEUE_OPTION_PREFIX).slice(0, 1 - DELETED_QUEUES_MAX)) options[QUEUE_OPTION_PREFIX + earlierId] = null;
+  for (const earlierId of idsInOptions(first, QUEUE_OPTION_PREFIX).slice(0, 1 - DELETED_QUEUES_MAX))
+    options[QUEUE_OPTION_PREFIX + earlierId] = null;
   options[QUEUE_OPTION_PREFIX + queueId] = true;
   for (const scopeId of idsInOptions(first, COPIES_OPTION_PREFIX))
     if (streamsOfScope(view, scopeId).length === 0) options[COPIES_OPTION_PREFIX + scopeId] = null;
