@@ -21,8 +21,9 @@ export const ADMIN_GC_COMMAND: CommandDefinition = {
       "current one.",
     "release ends the hold, and exits with 1 if it had already expired. status shows how many objects await deletion, and when the " +
       "hold expires.",
-    "After an accepted loss, the cluster keeps the affected WALs and the orphans, which may hold the only copy of some records. status " +
-      "lists them by name. release with such a name lets them be deleted, and leaves the hold alone.",
+    "After an accepted loss, the cluster keeps the affected WALs and the orphans, which may hold the only copy of some records. It also " +
+      "keeps the orphans if a restore from the mirror finds any. status lists them by name. release with such a name lets them be " +
+      "deleted, and leaves the hold alone.",
   ],
   operands: [
     { name: "ACTION", help: "what to do", words: ["status", "hold", "release"] },

@@ -1,6 +1,6 @@
 /**
- * What the cluster keeps because an operator has accepted a loss. These *remains* would otherwise be deleted as garbage, but they may hold
- * the only copy of lost records:
+ * What the cluster keeps because an operator has accepted a loss, or a restore from the mirror has found orphans. These *remains* would
+ * otherwise be deleted as garbage, but they may hold the only copy of lost records:
  *
  * - `wal-<registration>` is whatever is left of that WAL, or turns up later.
  * - `orphans-<object id>` are the data objects below that id which the metadata does not need.

@@ -1,7 +1,9 @@
 /** Checks that no response has a marker of a job once its erasure is "unreadable", and that no store has one once it is "gone". */
+import { KEPT_REMAINS } from "../../../src/services/erasure/unreached.ts";
 import { findMarkers } from "../../support/marker-search.ts";
 import { covers, describeMarker, type JobErasure, type JobModel } from "../model/erasures/job-model.ts";
 import type { World } from "../world/world.ts";
+import type { StoreChecker } from "./store-checker.ts";
 import type { StoredMarkers } from "./stored-markers.ts";
 
 export class ErasedJobsChecker {
@@ -9,6 +11,7 @@ export class ErasedJobsChecker {
     private readonly world: World,
     private readonly model: JobModel,
     private readonly stored: StoredMarkers,
+    private readonly store: StoreChecker,
   ) {}
 
   sawResponse(what: string, sentMs: number, response: unknown): void {
@@ -28,11 +31,15 @@ export class ErasedJobsChecker {
 
   /** Checks every erasure that is gone, so it also finds what a late worker or a restore has brought back. */
   checkStores(): void {
-    const { world, model, stored } = this;
+    const { world, model, stored, store } = this;
     for (const place of stored.places()) {
       for (const text of place.markers) {
         const marker = model.marker(text);
         if (!model.isGone(marker)) continue;
+        if (place.kind === "object" && store.isKeptOrphanOfRestore(place.key) && !model.isGoneFrom(marker, KEPT_REMAINS)) {
+          world.trace.count("kept orphan with a record that is gone");
+          continue;
+        }
         const isLate = (erasure: JobErasure): boolean => covers(erasure, marker.job) && stored.isLateCopy(place, erasure.requestedMs);
         world.check(model.erasures.some(isLate), () => `the ${place.kind} ${place.key} has ${describeMarker(marker)}, which is gone`);
         world.trace.count("late copy of a record that is gone");

@@ -11,7 +11,8 @@ import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { DEDICATED_LEVEL, type ObjectSummary } from "../../../src/metadata/commands/command.ts";
 import { supports } from "../../../src/metadata/commands/features.ts";
-import { objectKey } from "../../../src/metadata/state/entries.ts";
+import { objectKey, parseObjectKey } from "../../../src/metadata/state/entries.ts";
+import { findKeptOrphan, listKeptRemains } from "../../../src/metadata/state/kept-remains.ts";
 import type { MetadataState } from "../../../src/metadata/tables/state.ts";
 import { FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID } from "../../../src/node/consistency/first-marker.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
@@ -65,6 +66,8 @@ export class StoreChecker {
   #highest: StoreMarker | null = null;
   /** Objects from commands that a restore lost. They remain in the store as orphans. */
   readonly #lost = new Set<number>();
+  /** Objects that a restored state had as prepared or destroyed. They become orphans if the restore keeps those. */
+  readonly #unneededAtRestore = new Set<number>();
   #state: MetadataState;
 
   constructor(
@@ -99,6 +102,7 @@ export class StoreChecker {
     const marked = this.#highest?.index ?? 0;
     this.world.check(marked <= index, () => `the log was restored up to ${index}, but a marker in the store is at ${marked}`);
     for (const { objectId } of this.#state.objects()) if (state.object(objectId) === null) this.#lost.add(objectId);
+    for (const entry of state.objects()) if (entry.state !== "live") this.#unneededAtRestore.add(entry.objectId);
     this.#state = state;
     for (const at of [...this.#rowIds.keys()]) if (at > index) this.#rowIds.delete(at);
     for (const [name, marks] of this.#commits) {
@@ -110,6 +114,14 @@ export class StoreChecker {
     for (const [name, end] of this.#ends) if (end.index > index) this.#ends.delete(name);
     this.#gone.clear();
     this.noteRemoved(gone);
+  }
+
+  /** Whether the key is that of a data object which a restore has left as an orphan, and which the cluster keeps. */
+  isKeptOrphanOfRestore(key: string): boolean {
+    const objectId = parseObjectKey(this.clusterId, key)?.objectId;
+    if (objectId === undefined || this.state.object(objectId)?.state === "live") return false;
+    const isOrphan = this.#lost.has(objectId) || this.#unneededAtRestore.has(objectId);
+    return isOrphan && findKeptOrphan(listKeptRemains(this.state), objectId) !== null;
   }
 
   noteRow(index: number, rowId: string): void {
@@ -189,7 +201,7 @@ export class StoreChecker {
       if (kind === "data") {
         const entry = state.object(Number(objectId));
         const isKnown = (entry !== null && objectKey(this.clusterId, entry) === key) || this.#lost.has(Number(objectId));
-        world.check(isKnown, () => `${key} is in the store, but unknown to the metadata`);
+        world.check(isKnown || this.isKeptOrphanOfRestore(key), () => `${key} is in the store, but unknown to the metadata`);
       }
     }
     const leftover = this.#leftoverSegment();

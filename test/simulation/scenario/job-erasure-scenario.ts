@@ -42,7 +42,7 @@ export class JobErasureScenario {
       options,
       model,
       stored,
-      checker: new ErasedJobsChecker(world, model, stored),
+      checker: new ErasedJobsChecker(world, model, stored, log.store),
       queues: [],
     };
     this.#builder = new QueueBuilder(this.#shared);

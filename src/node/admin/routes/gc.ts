@@ -65,6 +65,7 @@ export function gcRoutes(source: AdminService) {
         summary: "Release what is kept after a loss",
         description:
           "After an accepted loss, the cluster keeps the affected write-ahead logs and the orphans, which may hold the only copy of some records. " +
+          "It also keeps the orphans if a restore from the mirror finds any. " +
           "The nodes delete a released write-ahead log within ten minutes, if it is in their `--wal`. Released orphans are deleted by a scrub with `deleteOrphans`.",
       },
     });

@@ -69,6 +69,8 @@ export interface RestoreRegistration {
   readonly objectIdMax: number;
   /** Whether the restore gives up records that it knows of. */
   readonly isLossAccepted: boolean;
+  /** Whether the store has data objects that the restored state does not know. */
+  readonly hasOrphans: boolean;
 }
 
 /**
@@ -86,7 +88,9 @@ export async function registerRestore(
   // The mirror has no heartbeats, so nothing shows whether each WAL is complete, or whether the bucket is an earlier copy.
   await post(lossNoticeName(self));
   await propose(metadata, raiseIds(metadata, seen));
-  const kept = seen.isLossAccepted ? await keepRemains(metadata.view, wals, post) : [];
+  const keptWals = seen.isLossAccepted ? wals : [];
+  // Orphans have records even if none are lost. No erasure searches them, and its status can name them only if they are kept.
+  const kept = seen.isLossAccepted || seen.hasOrphans ? await keepRemains(metadata.view, keptWals, post) : [];
   for (const { name, committedNumber } of seen.lost) {
     await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, successor: null });
   }

@@ -57,7 +57,7 @@ export interface RestoreReport {
   readonly orphanBytes: number;
   /** Problems that the restore skipped over. */
   readonly problems: readonly string[];
-  /** What the cluster keeps because records were lost, and how to delete it. */
+  /** What the cluster keeps because records or commands were lost, and how to delete it. */
   readonly kept: readonly string[];
 }
 
@@ -114,7 +114,8 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   const obstacles = [...log.obstacles, ...wal.obstacles, ...objects.obstacles];
   if (obstacles.length > 0 && !options.isForced) throw copyRefusal("not restored", obstacles);
   const isLossAccepted = obstacles.length > 0 || wal.lostStreams.length > 0;
-  const seen = { lost: wal.lost, streamIdMax: wal.streamIdMax, objectIdMax: objects.objectIdMax, isLossAccepted };
+  const hasOrphans = objects.orphanCount > 0;
+  const seen = { lost: wal.lost, streamIdMax: wal.streamIdMax, objectIdMax: objects.objectIdMax, isLossAccepted, hasOrphans };
   const { self, kept } = await registerRestore(options, log, seen);
   await mirrorRestored(options, log);
   await endMovedWals(options, log, wal.moved, self);

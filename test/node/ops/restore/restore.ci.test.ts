@@ -11,9 +11,11 @@ import { loadState } from "../../../../src/metadata/log/snapshot-loader.ts";
 import { MetadataLog } from "../../../../src/metadata/metadata-log.ts";
 import { decodeLogChunk, encodeLogChunk } from "../../../../src/metadata/mirror/chunk-format.ts";
 import { manifestKey } from "../../../../src/metadata/mirror/object-format.ts";
+import { listKeptRemains } from "../../../../src/metadata/state/kept-remains.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { type RestoreReport, restoreDatabase } from "../../../../src/node/ops/restore/restore.ts";
+import { KEPT_REMAINS } from "../../../../src/services/erasure/unreached.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../../metadata/memory-sql-store.ts";
 import { registerCommand } from "../../../metadata/state-fixture.ts";
 import { codeOf } from "../../../support/code-of.ts";
@@ -166,6 +168,34 @@ test("a node on a restored database has every acknowledged record of the streams
   await settled(second.stop());
   const state = await loadState(new MemorySqlStore(host.database));
   checkInvariants(state);
+});
+
+test.each([
+  ["keeps the object of an upload that the mirror lacks, and an erasure names it as unreached", true],
+  ["keeps nothing if the mirror has every upload, and an erasure names no orphans", false],
+])("a restore that loses no record %s", async (_name, isMirrorBehind) => {
+  const host = new Host();
+  const key = Buffer.from("alice");
+  const first = await host.start();
+  await settled(first.streams.create({ ...create, name: "/a", records: [{ ...record("secret"), key }] }));
+  await host.clock.advance(2000);
+  host.store.onCreate = (created) => {
+    if (isMirrorBehind && created.includes("/mirror/")) throw failure();
+  };
+  await settled(first.engine.uploadNow());
+  await host.clock.advance(2000);
+  first.abandon();
+  host.store.onCreate = () => {};
+
+  const report = await host.restore();
+  expect(report).toMatchObject({ orphanCount: isMirrorBehind ? 1 : 0, lostStreamCount: 0, problems: [] });
+  const second = await host.start();
+  expect(await bodies(second, "/a")).toEqual(["secret"]);
+  const { unreached } = await settled(second.erasures.start("/a", [key]));
+  expect(unreached.includes(KEPT_REMAINS)).toBe(isMirrorBehind);
+  expect(listKeptRemains(second.metadata.view).map(({ kind }) => kind)).toEqual(isMirrorBehind ? ["orphans"] : []);
+  expect(report.kept).toEqual(isMirrorBehind ? [expect.stringContaining("pico admin gc release orphans-")] : []);
+  second.abandon();
 });
 
 test("reports a WAL without segments as unchecked, and the node replays those that are put back before it starts", async () => {

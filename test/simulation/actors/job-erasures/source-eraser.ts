@@ -108,7 +108,7 @@ export class SourceEraser extends JobErasureActor {
       const response = await this.askAnyNode("erasure status", source, ({ erasures }) => erasures.status(source, ids.requestId));
       if (response.kind === "value") {
         request.status = response.value;
-        await this.#reach(erasure, milestoneOf(ids, response.value));
+        await this.#reach(erasure, milestoneOf(ids, response.value), response.value.unreached);
       }
       if (erasure.goneMs !== null) break;
       await Promise.race([woken, this.sleep(POLL_MS)]);
@@ -116,7 +116,7 @@ export class SourceEraser extends JobErasureActor {
     this.#unfinished.delete(request);
   }
 
-  async #reach(erasure: JobErasure, milestone: ErasureMilestone): Promise<void> {
+  async #reach(erasure: JobErasure, milestone: ErasureMilestone, unreached: readonly string[]): Promise<void> {
     const { world } = this.stage;
     const { model, checker } = this.shared;
     const isFirst = erasure.unreadableMs === null;
@@ -126,6 +126,7 @@ export class SourceEraser extends JobErasureActor {
     erasure.unreadableMs ??= world.nowMs;
     if (milestone === "gone") {
       erasure.goneMs = world.nowMs;
+      erasure.unreached = unreached;
       checker.checkStores();
     }
     if (isFirst) await this.viewer.viewInEveryWay(model.jobs.filter((job) => covers(erasure, job)));

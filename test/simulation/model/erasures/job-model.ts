@@ -79,6 +79,8 @@ export interface JobErasure {
   /** When a client first saw each milestone. */
   unreadableMs: number | null;
   goneMs: number | null;
+  /** What the status named as unreached when it was first seen as "gone". */
+  unreached: readonly string[];
 }
 
 export class JobModel {
@@ -125,6 +127,7 @@ export class JobModel {
       answeredMs: Number.POSITIVE_INFINITY,
       unreadableMs: null,
       goneMs: null,
+      unreached: [],
     };
     this.erasures.push(erasure);
     return erasure;
@@ -156,6 +159,11 @@ export class JobModel {
 
   isGone(marker: Marker): boolean {
     return this.#isErasedBy(marker, ({ goneMs }) => goneMs !== null);
+  }
+
+  /** Whether the marker must also be gone from this place, because the status did not name it as unreached. */
+  isGoneFrom(marker: Marker, place: string): boolean {
+    return this.#isErasedBy(marker, ({ goneMs, unreached }) => goneMs !== null && !unreached.includes(place));
   }
 
   #isErasedBy({ job, kind }: Marker, hasReached: (erasure: JobErasure) => boolean): boolean {
