@@ -212,12 +212,14 @@ class SearchStep {
     const { eraser } = this.queue.context.jobStreams;
     const { progress } = this;
     const findings = await this.#classify(pack.copies);
-    // An outdated parked copy is of no use to anyone, so it goes even if its job's key is unknown.
-    const unknownInUse = findings.unknown.filter(({ name }) => pack.block !== null || eraser.isParkedAt(name, pack.offset));
+    const isInUse = ({ name }: StoredCopy): boolean => pack.block !== null || eraser.isParkedAt(name, pack.offset);
+    const unknownInUse = findings.unknown.filter(isInUse);
+    // An outdated parked copy is of no use to anyone. So one without a key goes whatever its verdict, which may rest on a record that is gone.
+    const hasOutdatedWithoutKey = pack.copies.some((copy) => copy.jobKey === undefined && !isInUse(copy));
     const unreachedCount = await this.#remove(findings, pack);
     if (unreachedCount === null) return false;
     progress.unreachedCounts.inPacks += unknownInUse.length;
-    if (findings.erased.length + findings.takers.length === 0 && unknownInUse.length === findings.unknown.length) return true;
+    if (findings.erased.length + findings.takers.length === 0 && !hasOutdatedWithoutKey) return true;
 
     // A second verdict may differ, and the pack must be vacated in any case.
     const erasedNames = new Set(findings.erased.map(({ name }) => name));

@@ -163,7 +163,7 @@ export class Reruns {
   }
 
   async #replace(target: Target, request: RerunRequest, effects: Effects): Promise<void> {
-    const { state, nowMs } = this.context;
+    const { state, jobStreams, nowMs } = this.context;
     const { streams, deadLetters, metadata } = this.deps;
     const { messageRef } = target;
     const messageEdit = messageRef === null || request.edit === null ? null : toMessageEdit(messageRef, request.edit);
@@ -186,7 +186,9 @@ export class Reruns {
           // An erasure that began before the replacement was made may not find it, so the view must show every such erasure.
           await refreshView(metadata);
           this.#requireNotErased(dead.streamId, dead.record);
-          await new StepCopier(this.context, streams).copy(stream, offsets, replacement.origin, messageEdit);
+          await jobStreams.withJobRecord(streams.nameOf(replacement.origin), replacement.record, () =>
+            new StepCopier(this.context, streams).copy(stream, offsets, replacement.origin, messageEdit),
+          );
           await this.#commit(dead, { replacement, request, keptCount: offsets.length, requireFreeId }, effects);
           if (hasOpenCall) this.deps.parents.trackKeptCalls(replacement.origin);
         } catch (error) {

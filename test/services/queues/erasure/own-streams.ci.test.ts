@@ -1,6 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { Coordinator } from "../../../../src/services/queues/coordinator/coordinator.ts";
+import { JobVerdicts } from "../../../../src/services/queues/erasure/job-verdicts.ts";
 import { JobKeys } from "../../../../src/services/queues/results/storage/base/job-keys.ts";
 import { Repacker } from "../../../../src/services/queues/results/storage/moves/repacker.ts";
 import { QUEUE_LOOKAHEAD } from "../../../../src/wire/queue-settings.ts";
@@ -98,6 +99,28 @@ async function uploadAll({ cluster, node }) {
 async function tailOf(queue, prefix) {
   const [{ name }] = streamsWith(queue, prefix);
   return (await queue.node.core.streams.head(name)).nextOffset;
+}
+
+/**
+ * A second queue runs the record of a finished job with the key, and stores the secret in a step. That job dies and is rerun, and its
+ * replacement is cancelled after its copy of the step has been parked. `sleeper` keeps that pack from being trimmed.
+ */
+async function cancelledRerunOfCopy(cluster) {
+  const queue = await JobRequests.create(cluster, { ...UNKEPT, finishedJobs: "/finished" });
+  const reader = await createSibling(queue, "reader", { ...UNKEPT, source: "/finished" });
+  const sleeper = await asleep(reader, "bob", "asleep");
+  await succeeded(queue, KEY, "result");
+  await pass(queue, 0);
+  const job = await reader.receiveOne();
+  await storeStep(reader, job, SECRET);
+  await reader.settle({ reject: [{ receipt: job.receipt, error: "bad" }] });
+  await reader.dead();
+  const replacement = await cluster.during(reader.call("POST", `/messages/${job.ref}/rerun`, { keepSteps: true }));
+  await pass(reader, INLINE_MS_MAX);
+  expect(valuesOf(await stepsOf(reader, replacement))).toEqual([SECRET]);
+  await reader.cancel(replacement.ref);
+  await pass(reader, INLINE_MS_MAX, 3);
+  return { queue, reader, sleeper };
 }
 
 const mentionsResults = ({ unreached }) => unreached.some((line) => line.includes("results"));
@@ -225,6 +248,14 @@ describe("an erasure removes", () => {
     expect(valuesOf([...(await stepsOf(restarted, near)), ...(await eventsOf(restarted, near))])).toEqual(["near", "near"]);
     for (const job of far) expect(await stepsOf(restarted, job)).toHaveLength(1);
     expect(await stepsOf(restarted, sleeper)).toEqual([]);
+  });
+
+  test("the parked steps that a rerun has copied, by their key, after the replacement has ended", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue } = await cancelledRerunOfCopy(cluster);
+    using keyTests = spyOn(JobVerdicts.prototype, "mayHaveErasedKey");
+    await eraseSecret(queue);
+    expect(keyTests.mock.calls.map(([jobKey]) => jobKey)).not.toContain(undefined);
   });
 
   test("the signal of a job that is deep in the backlog, and not that of its neighbour", async () => {
@@ -360,6 +391,13 @@ describe("what was stored without its job's key", () => {
     await pass(queue, INLINE_MS_MAX);
     expect(mentionsResults(await eraseSecret(queue))).toBe(false);
     expect(valuesOf(await eventsOf(queue, other))).toEqual(["other", "other"]);
+  });
+
+  test("is erased from an outdated parked copy, even if nothing says where its job came from", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, reader, sleeper } = await withoutKeys(() => cancelledRerunOfCopy(cluster));
+    await eraseSecret(queue);
+    expect(valuesOf(await stepsOf(reader, sleeper))).toEqual(["asleep"]);
   });
 
   test("stays, and is reported, if the record has been trimmed", async () => {

@@ -2,8 +2,10 @@
  * Stores each job's key with its output and its steps, so that an erasure can find them (`state/format/job-key.ts`).
  *
  * The entry of a leased job has the key, so a worker's report or step costs no read. For any other writer, such as a signal, the job's
- * record is read in the background. If that fails, the key stays unknown until the next append.
+ * record is read in the background. If that fails, the key stays unknown until the next append. The replacement in a rerun gets steps before
+ * the state leads to its record, so the rerun provides that record (`withRecord`).
  */
+import type { StoredRecord } from "../../../../../engine/records/record.ts";
 import { supports } from "../../../../../metadata/commands/features.ts";
 import { isSameOrigin, type JobOrigin } from "../../../../../wire/jobs.ts";
 import { originOfEntry } from "../../../core/endings/ending-job.ts";
@@ -17,6 +19,8 @@ import type { StorageContext } from "./storage-context.ts";
 export class JobKeys {
   /** The names whose jobs' records are being read. */
   readonly #reading = new Set<string>();
+  /** By name, the keys of the calls of `withRecord` in progress. */
+  readonly #provided = new Map<string, JobKey>();
   /** The number of keys of real streams that `forgetDeleted` has last left. */
   #keptCount = 0;
 
@@ -27,6 +31,7 @@ export class JobKeys {
     const { metadata, inBackground } = this.context;
     const origin = supports(metadata.view, "queueRecord10") ? keyOfName(name)?.origin : undefined;
     if (origin === undefined) return undefined;
+    if (this.#provided.has(name)) return this.#provided.get(name);
     const entry = this.#entryOf(origin);
     if (entry?.leasedKey !== undefined) return entry.leasedKey;
     if (!this.#reading.has(name)) {
@@ -34,6 +39,16 @@ export class JobKeys {
       inBackground(this.#readAndAdd(name, origin, entry).finally(() => this.#reading.delete(name)));
     }
     return undefined;
+  }
+
+  /** Whatever `append` stores under this name gets the key of `record`. Calls for the same name must not overlap. */
+  async withRecord(name: string, record: StoredRecord, append: () => Promise<void>): Promise<void> {
+    this.#provided.set(name, toJobKey(record));
+    try {
+      await append();
+    } finally {
+      this.#provided.delete(name);
+    }
   }
 
   /** Call it once the job has a real stream. */
