@@ -6,8 +6,15 @@ import { FileNode, filesIn, flipBit, makeFilledSite, makeSite, onlyFile, pico } 
 
 setDefaultTimeout(120_000);
 
+/** Leaves out the notes of the records' keys, which are named like payloads. */
+function payloadsIn(directory: string): string[] {
+  return filesIn(directory, "**/payloads/**").filter((path) => !path.includes(`/${"0".repeat(32)}-`));
+}
+
 function removePayload(directory: string, content: string): void {
-  fs.rmSync(onlyFile(directory, `**/*-${Bun.CryptoHasher.hash("sha256", content, "hex")}`));
+  const paths = payloadsIn(directory).filter((path) => path.endsWith(`-${Bun.SHA256.hash(content, "hex")}`));
+  expect(paths).toHaveLength(1);
+  fs.rmSync(paths[0]);
 }
 
 test.each(["**/payloads/**", "**/picomq/data/**"])(
@@ -44,13 +51,13 @@ test.each(["the WAL", "a data object"])("a vanished payload is lost only if a re
 
   for (const content of ["trimmed", "abandoned"]) removePayload(site.data, content);
   expect(await site.backUp()).toStartWith("0 ");
-  expect(filesIn(site.archive, "**/payloads/**")).toHaveLength(2);
+  expect(payloadsIn(site.archive)).toHaveLength(2);
 
   for (const content of ["needed", "in a topic"]) removePayload(site.data, content);
   expect((await site.backUp()).match(/^1 |is missing from/g)).toHaveLength(3);
   expect(await site.backUp("--force")).toStartWith("0 ");
   expect(await site.backUp()).toStartWith("0 ");
-  expect(filesIn(site.archive, "**/payloads/**")).toHaveLength(2);
+  expect(payloadsIn(site.archive)).toHaveLength(2);
 });
 
 test("an upload with other bytes, whose append the node has rejected, is no loss", async () => {
