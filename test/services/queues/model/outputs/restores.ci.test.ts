@@ -29,6 +29,8 @@ async function checkRestore({ hasPacks, early }, { before, move, places }) {
   if (stage.parkedStream !== null) await node.transfer(stage.parkedStream.name, node.ownerIdOf(stage.packStream));
   await node.beginBackup();
   ledger.isBackupRunning = true;
+  // On one node, the queue and its packs would share a WAL.
+  if (hasPacks) expect([node.ownerIdOf(QUEUE_STREAM), node.ownerIdOf(stage.packStream)]).toEqual([1, 2]);
   // The queue's first report creates the stream of packs.
   if (!hasPacks) await before(stage);
   expect(await stage.placeOf("a")).toBe(places[0]);

@@ -1,7 +1,9 @@
 /** The queue "jobs" with a ledger, on one node or on three. */
+import { StreamPicker } from "../../../../../src/services/ownership/balance/stream-picker.ts";
 import { queueStreamName } from "../../../../../src/services/queues/definitions/queue-service.ts";
 import { packStreamName } from "../../../../../src/services/queues/results/storage/packs/pack-format.ts";
 import { parkedStreamName } from "../../../../../src/services/queues/results/storage/packs/parked-format.ts";
+import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { succeeded } from "../api.ts";
 import { Nodes } from "../cluster/nodes.ts";
 import { fail } from "../difference.ts";
@@ -95,6 +97,9 @@ export class LoneStage extends Stage {
 }
 
 export class ClusterStage extends Stage {
+  /** A story says which WAL has which stream, so the balancer must move none. */
+  readonly #resumeBalancing = patchMethod(StreamPicker.prototype, "pick", () => async () => []);
+
   /** Without `hasPacks`, the stream of packs does not exist yet. With it, that stream is on the second node, and the queue on the first. */
   static async start(hasPacks) {
     const stage = new ClusterStage(new Nodes());
@@ -120,5 +125,10 @@ export class ClusterStage extends Stage {
   async restart() {
     this.node.crash();
     await this.node.start();
+  }
+
+  override [Symbol.dispose]() {
+    super[Symbol.dispose]();
+    this.#resumeBalancing();
   }
 }
