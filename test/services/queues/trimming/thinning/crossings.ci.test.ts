@@ -221,7 +221,7 @@ test("a thinned source can receive dead letters", async () => {
 
 test("a thinned job is still done and still a duplicate's original, and is never taken for the next record", async () => {
   await using cluster = new PayloadCluster();
-  const { queue } = await startWithSleeper(cluster, { historyMax: 0 });
+  const { queue } = await startWithSleeper(cluster, { historyMax: 0, keepFinishedMs: 0 });
   const finished = await queue.post({ id: "once" });
   const next = await sendSleeper(queue);
   await queue.ackAll();
