@@ -315,7 +315,7 @@ test("a read waits for room to renew a result, so a restart does not lose the re
 
 test("no result expires while the stream of finished jobs is behind", async () => {
   await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster, SETTINGS);
+  const queue = await JobRequests.create(cluster, { ...SETTINGS, finishedJobs: "/finished" });
   await finished(queue, 7);
   const startOffset = () => queue.node.core.metadata.view.listStreams("results ", null, 1)[0].startOffset;
   {
@@ -325,6 +325,19 @@ test("no result expires while the stream of finished jobs is behind", async () =
     expect(startOffset()).toBe(0);
   }
   await advanceUntil(cluster.clock, () => startOffset() === 1, { stepMs: UPKEEP_MS });
+});
+
+test("results expire although the jobs that the queue keeps are behind", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const ref = await finished(queue, 7);
+  using _ = spyOn(FinishedRows.prototype, "isBehind").mockReturnValue(true);
+  await cluster.clock.advance(2 * UPKEEP_MS);
+  await pass(cluster, 200 * MINUTE_MS);
+  await advanceUntil(cluster.clock, () => queue.node.core.metadata.view.listStreams("results ", null, 1)[0].startOffset === 1, {
+    stepMs: UPKEEP_MS,
+  });
+  expect(await resultOf(queue, ref)).toBeUndefined();
 });
 
 test("a stream whose create takes effect long after it has timed out gets the whole output", async () => {
