@@ -61,14 +61,18 @@ async function restoreAfter(cluster, work, name = "restored", archive = ARCHIVE)
   return restoreInto(cluster.world, name, archive);
 }
 
-/** Returns the keys of the WAL segments that `work` has written, and has not uploaded. */
-async function segmentsOf(cluster, work) {
+/**
+ * Runs `work`, crashes the cluster, and deletes the end of the WAL from the first segment of `work` on. That includes what was written in
+ * the background before the crash, such as a queue's kept jobs. A later segment that remained would turn the loss into a hole.
+ */
+async function loseEndOfWal(cluster, work) {
   const { world, wal, nodes } = cluster;
   await world.finish(nodes.get(1).engine.uploadNow());
   await world.clock.advance(1000);
   const earlier = await wal.keys(`${CLUSTER_ID}/wal/`);
   await work(cluster);
-  return (await wal.keys(`${CLUSTER_ID}/wal/`)).filter((key) => !earlier.includes(key));
+  await crash(cluster);
+  await wal.delete((await wal.keys(`${CLUSTER_ID}/wal/`)).filter((key) => !earlier.includes(key)));
 }
 
 /** Returns a function that takes the bucket back to its present state. */
@@ -96,9 +100,7 @@ export const LOSSES = {
   },
 
   async "a restore from the mirror, with an earlier copy of the WAL"(cluster, work) {
-    const segments = await segmentsOf(cluster, work);
-    await crash(cluster);
-    await cluster.wal.delete(segments);
+    await loseEndOfWal(cluster, work);
     await cluster.removeDatabase();
     await succeed(cluster.world, "restore", ...cluster.flags);
     await cluster.start();
@@ -115,9 +117,7 @@ export const LOSSES = {
   },
 
   async "an accepted loss of the WAL"(cluster, work) {
-    const segments = await segmentsOf(cluster, work);
-    await crash(cluster);
-    await cluster.wal.delete(segments);
+    await loseEndOfWal(cluster, work);
     await cluster.start(1, { acceptsMissing: true });
     return cluster;
   },
