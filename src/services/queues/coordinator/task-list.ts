@@ -31,7 +31,7 @@ export class TaskList {
   }
 
   /** Calls this function of each task that has it. */
-  runAll(step: "keepUp" | "expectDelete" | "onEnd"): void {
+  runAll(step: "keepUp" | "expectDelete" | "expectUnload" | "onEnd"): void {
     for (const [at, task] of this.#tasks.entries()) task[step]?.(this.#parts[at]);
   }
 

@@ -108,6 +108,7 @@ export class Unloader implements Unloadable {
   tryUnload(): void {
     const { context, limiter } = this.core;
     if (this.ended.aborted) return;
+    this.deps.tasks.runAll("expectUnload");
     // If no request or background work is running, start to write whatever is still only in memory.
     if (context.work.isZero) {
       context.react();

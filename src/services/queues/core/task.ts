@@ -69,6 +69,8 @@ export interface QueueTask<Parts, Saved = unknown> {
 
   // A node that is short of memory unloads a queue regardless of what its tasks need. The remaining members let a task cope with that.
 
+  /** Called at each attempt to unload the queue. The task should soon finish whatever prevents that. */
+  expectUnload?(parts: Parts): void;
   /** Whether the task holds something that is only in memory, and that a load would not bring back. */
   preventsUnload?(parts: Parts): boolean;
   /** Returns the number of milliseconds after which the queue must be loaded again, or `NEVER`. */
