@@ -191,7 +191,7 @@ test.each(["succeeded", "purged", "lost"])("a job that a redrive has moved, and 
 describe("with room for few entries", () => {
   const budgets = { ...AMPLE_BUDGETS, queueEntries: 12 };
 
-  test("a stream that is down for long leaves no steps, omits the summaries, and at last stalls the queue", async () => {
+  test("a stream that is down for long leaves no steps, keeps the summaries, and at last stalls the queue", async () => {
     using stage = await Stage.start({}, undefined, { budgets });
     // The second outage needs the room that the first has used.
     for (const recovery of ["resume", "crash"]) {
@@ -204,7 +204,7 @@ describe("with room for few entries", () => {
       expect(await stage.receive()).toEqual([]);
       if (recovery === "resume") resume();
       else await stage.crash();
-      expect((await summaries(stage)).slice(-6)).toEqual(Array(6).fill("succeeded …"));
+      expect((await summaries(stage)).slice(-6)).toEqual(Array(6).fill("succeeded a"));
       await stage.ackAll();
       await stage.letAppend();
     }
@@ -228,7 +228,7 @@ describe("with room for few entries", () => {
     await stage.send("plain");
     expect(await stage.receive()).toHaveLength(1);
     resume();
-    expect((await summaries(stage)).at(-1)).toBe("succeeded …");
+    expect((await summaries(stage)).at(-1)).toBe("succeeded b");
   });
 
   test("a stream that is only slow gets every summary", async () => {
