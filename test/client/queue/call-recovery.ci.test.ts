@@ -166,7 +166,7 @@ describe("redriving the children, and then the parents", () => {
     for await (const { name } of scene.client.list({ prefix: "/children/output/" })) await scene.client.stream(name).delete();
     await scene.queue.redrive();
     await deliverRound(scene, handler);
-    expect((await scene.job.describe()).error).toMatch(/may have succeeded.*no luck/);
+    expect((await scene.job.describe()).error).toMatch(/the job died.*gone with its dead letter.*no luck/);
   });
 });
 
