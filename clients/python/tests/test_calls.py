@@ -355,7 +355,7 @@ def test_a_parent_still_has_the_error_of_its_child_once_the_letter_and_the_outpu
         http.request("DELETE", node.url + output)
     queue.redrive()
     queue.work(handler, until_empty=True)
-    assert "may have succeeded. Earlier, it had died of: ValueError: declined" in parent.describe().error
+    assert "discarded or trimmed. Earlier, it had died of: ValueError: declined" in parent.describe().error
 
 
 def test_children_that_no_record_lists_are_cancelled_although_the_timeout_wins_at_once(queue, parent, children):

@@ -16,7 +16,9 @@ export async function searchQueue(queue, id, signal) {
   const match = ref === null ? null : await findMatch(queue, ref, signal);
   if (match !== null) {
     // A kept job may be missing from the stream, which may have been set later, or be denied to the token.
-    const isInStream = stream !== null && !match.isInDoubt && !match.isKept;
+    // And only the job's page shows what has become of a dead letter.
+    const isLetterGone = match.outcome === "dead" || match.outcome === "cancelled";
+    const isInStream = stream !== null && !match.isInDoubt && !match.isKept && !isLetterGone;
     return { match: { ...match, isInTab: match.state !== "done" || isInStream } };
   }
   if (stream === null) return { lacksStream: true };
