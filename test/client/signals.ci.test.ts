@@ -145,6 +145,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   calls["PicoQueue.releaseWithheld"] = () => queue.releaseWithheld("a", options);
   calls["PicoQueue.findAbandoned"] = () => queue.findAbandoned([REF], options);
   calls["PicoJob.findRef"] = () => open(queue.job({ id: "a" })).findRef(options);
+  calls["PicoJob.describeKeptEnding"] = () => open(queue.job({ id: "a" })).describeKeptEnding(options);
   calls["PicoJob.sendSignal"] = () => job.sendSignal("approval", null, options);
   calls["PicoJob.timeOut"] = () => job.timeOut("approval", options);
   calls["PicoQueue.changeJobs"] = () => queue.changeJobs({ route: "/cancels", requests: [{ ref: REF }], onUnknownOutcome() {} }, options);
