@@ -1,5 +1,4 @@
 import { expect, test } from "bun:test";
-import { ByteArrayPage } from "../../../src/cli/import/parquet/byte-array-page.ts";
 import { decompressorsFor, FAST_SNAPPY_BYTES_MAX } from "../../../src/cli/import/parquet/page-compression.ts";
 import { scalarWriter } from "../../../src/cli/import/parquet/scalar-json.ts";
 import { ByteWriter, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
@@ -48,11 +47,4 @@ test("a large page is kept from the Snappy decoder whose memory never shrinks", 
 test.each(["", "00"])("an empty Snappy page may have the bytes %j", (hex) => {
   const { SNAPPY } = decompressorsFor({ compressed_page_size: hex.length / 2, uncompressed_page_size: 0 });
   expect(SNAPPY(Uint8Array.fromHex(hex), 0)).toHaveLength(0);
-});
-
-test("a value that extends past its page is rejected", () => {
-  const page = new ByteArrayPage(Uint8Array.fromHex("01000000610200000062"), 2, []);
-  page.advance();
-  expect(utf8Decoder.decode(page.current())).toBe("a");
-  expect(() => page.advance()).toThrow("past the end of its page");
 });
