@@ -6,6 +6,8 @@ import type { Trace } from "../world/trace.ts";
 
 /** After this warning, children may start although their parents have been cancelled. */
 export const PARENTS_OUTAGE = "a queue of parents does not respond";
+/** After this warning, the queue that it names lacks some kept jobs, because their stream was down for over a minute. */
+export const KEPT_JOBS_OUTAGE = "a queue does not keep some finished jobs";
 
 /** `onError` is called for each error-level line from a live process. */
 export function traceLogger(trace: Trace, process: SimProcess, onError: (line: string) => void = () => {}, base: LogFields = {}): Logger {
@@ -17,6 +19,7 @@ export function traceLogger(trace: Trace, process: SimProcess, onError: (line: s
       const line = `${process.name} ${level}: ${message}${pairs.join("")}`;
       trace.note(line);
       if (message.startsWith(PARENTS_OUTAGE)) trace.count(PARENTS_OUTAGE);
+      if (message.startsWith(KEPT_JOBS_OUTAGE)) trace.count(`${KEPT_JOBS_OUTAGE}: ${fields.queue}`);
       if (level === "error") onError(line);
     };
   return {

@@ -3,6 +3,7 @@ import type { StoredRecord } from "../../../../src/engine/records/record.ts";
 import type { FoundJob, JobService } from "../../../../src/services/queues/definitions/queue-service.ts";
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { markersIn } from "../../checkers/erased-jobs-checker.ts";
+import { KEPT_JOBS_OUTAGE } from "../../cluster/trace-logger.ts";
 import { covers, describeMarker, type JobRun } from "../../model/erasures/job-model.ts";
 import { FINISHED, ORDERS_FORK, type QueuePlan } from "../../scenario/job-erasure-options.ts";
 import { JobErasureActor } from "./job-erasure-stage.ts";
@@ -76,6 +77,7 @@ export class JobAuditor extends JobErasureActor {
     const isKept = plan.settings.keepFinishedMs > 0 && (hasId || run.steps.length > 0 || run.outputs.has(run.latestRef));
     if (!isKept) return;
     const [kept] = await this.#require("lookup of a kept job", run, async (jobs) => [await jobs.findKept(run.latestRef)]);
+    if (kept === null && world.trace.counts.has(`${KEPT_JOBS_OUTAGE}: ${run.queue}`)) return;
     this.#expect(`the kept record of ${run}`, kept, [run.job.body]);
     // A queue gives up the steps if it cannot append the job for a minute, and says so.
     if (kept?.stepsOmitted !== true) this.#expect(`the kept steps of ${run}`, await this.#readSteps(run, "kept"), run.steps);
