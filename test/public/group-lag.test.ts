@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 
-const { firstUncommittedOffset, formatTotalLag, furthestBehind, sumLag } = await import(
+const { firstUncommittedOffset, formatTimeLag, formatTotalLag, furthestBehind, sumLag } = await import(
   join(import.meta.dir, "../../public/app/group/lag.js")
 );
 const { joinSamples } = await import(join(import.meta.dir, "../../public/app/history.js"));
@@ -16,6 +16,16 @@ test("an unknown lag does not count as zero", () => {
 test("the total names the partitions with records in which a Kafka group has no commit", () => {
   const units = [{ lag: 2 }, { lag: 0, recordsWithoutCommit: 500 }, { lag: 0, recordsWithoutCommit: 0 }];
   expect([sumLag(units).total, formatTotalLag(units)]).toEqual([2, "2 (no commit in 1 partition)"]);
+});
+
+test("a partition with records and no commit never has the time lag none", () => {
+  const units = [
+    { lag: 0, recordsWithoutCommit: 1820, lagMs: 5000 },
+    { lag: 0, recordsWithoutCommit: 1820, lagMs: null },
+    { lag: 0, recordsWithoutCommit: 1820, lagMs: 0 },
+    { lag: 0, recordsWithoutCommit: 0, lagMs: 0 },
+  ];
+  expect(units.map((unit) => formatTimeLag([unit]))).toEqual([expect.stringMatching(/^5/), "unknown", "unknown", "none"]);
 });
 
 test("a table that is too long keeps a partition without a commit before those that are up to date", () => {

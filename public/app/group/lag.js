@@ -22,9 +22,15 @@ export function longestLagMs(units) {
 
 export function formatTimeLag(units) {
   const longest = longestLagMs(units);
-  const isKnown = units.every(({ lag, lagMs }) => lag === 0 || typeof lagMs === "number");
+  const isKnown = units.every(hasTimeLag);
   if (longest === 0) return isKnown ? "none" : "unknown";
   return `${isKnown ? "" : "at least "}${formatDuration(longest)}`;
+}
+
+/** A node of 0.11.0 reports 0 for a partition without a commit, however old its records are. */
+function hasTimeLag({ lag, lagMs, recordsWithoutCommit = 0 }) {
+  if (recordsWithoutCommit > 0) return lagMs > 0;
+  return lag === 0 || typeof lagMs === "number";
 }
 
 /**

@@ -90,16 +90,20 @@ export async function describeGroup(
   });
   if (!withTimes) return { ...group, units: described };
 
-  const rows = described.map((unit, at) => ({ unit, streamId: units[at]?.entry.streamId ?? 0, lag: unit.lag ?? 0 }));
+  const rows = described.map((unit, at) => ({
+    unit,
+    streamId: units[at]?.entry.streamId ?? 0,
+    uncommitted: unit.recordsWithoutCommit ?? unit.lag,
+  }));
   const behind = rows
-    .filter(({ lag }) => lag > 0)
-    .sort((left, right) => right.lag - left.lag)
+    .filter(({ uncommitted }) => uncommitted !== null && uncommitted > 0)
+    .sort((left, right) => (right.uncommitted ?? 0) - (left.uncommitted ?? 0))
     .slice(0, TIMED_UNITS_MAX);
   const timestamps = await cluster.timestampsAt(new Map(behind.map(({ streamId, unit }) => [streamId, unit.position ?? 0])));
   const nowMs = metadata.databaseNowMs();
-  const timed = rows.map(({ unit, streamId }) => {
+  const timed = rows.map(({ unit, streamId, uncommitted }) => {
     const timestampMs = timestamps.get(streamId);
-    if (timestampMs === undefined) return { ...unit, lagMs: unit.lag === 0 ? 0 : null };
+    if (timestampMs === undefined) return { ...unit, lagMs: uncommitted === 0 ? 0 : null };
     return { ...unit, lagMs: Math.max(0, Math.round(nowMs - timestampMs)) };
   });
   return { ...group, units: timed };

@@ -55,12 +55,9 @@ test("a Kafka group has no lag in a partition without a commit, and the partitio
 
   await member.commit({ 1: 0 });
   const withoutCommit = { unit: UNITS[0], position: null, lag: 0, recordsWithoutCommit: 3 };
-  expect(await ok(null, urlOf("latest?times=true"))).toMatchObject({
-    units: [
-      { ...withoutCommit, lagMs: 0 },
-      { position: 0, lag: 0 },
-    ],
-  });
+  const timed = await ok(null, urlOf("latest?times=true"));
+  expect(timed).toMatchObject({ units: [withoutCommit, { position: 0, lag: 0, lagMs: 0 }] });
+  expect(timed.units[0].lagMs).toBeGreaterThan(0);
   const group = new PicoClient({ url: node.http.pico }).group("latest");
   expect((await group.describe()).units[0]).toMatchObject(withoutCommit);
   const self = new FakeProcess({ environment: { PICO_ENDPOINT: node.http.pico } });
