@@ -2,6 +2,7 @@
 import { permissions } from "./auth/permissions.js";
 import { session } from "./auth/session.js";
 import { noteNodeTime } from "./node-clock.js";
+import { withDashboardRemedy } from "./remedies.js";
 
 const TIMEOUT_MS = 8000;
 /** How much of an error response is shown. */
@@ -10,7 +11,7 @@ const ERROR_TEXT_MAX = 600;
 /** The connection failed or the request timed out. */
 export class UnreachableError extends Error {}
 
-/** The node returned an error. `message` is the server's message. */
+/** The node returned an error. `message` is the server's message, with a remedy that works in the dashboard. */
 export class RequestError extends Error {
   constructor(message, status, code, headers) {
     super(message);
@@ -103,7 +104,7 @@ export function responseError(response, text) {
     // The body is not JSON, so use it as the message.
   }
   if (message === "") message = defaultMessage(response.status);
-  return new RequestError(message.slice(0, ERROR_TEXT_MAX), response.status, code, response.headers);
+  return new RequestError(withDashboardRemedy(message).slice(0, ERROR_TEXT_MAX), response.status, code, response.headers);
 }
 
 /** The error of a request that is not sent, because the node would refuse it. */
