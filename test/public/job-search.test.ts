@@ -55,13 +55,18 @@ test("each condition applies to the body of a finished job, and strings are left
   expect(finishedFilterOf('.a = "x and .b" and [0].c > .5')).toEqual({ where: ['.body.a = "x and .b" and .body[0].c > .5'] });
 });
 
-test.each([".a = 7 && .id = 5", ".a=7&&[0].b=5", ".a = 7 AND  .b = 5", '.a = 5" and .b = 7"', ".a ~ x and [y]", '."x && .y" = "&&.z"'])(
-  "finds the same conditions in %j as the server",
-  (query) => {
-    const onBody = parseConditions(query).map((condition) => ({ ...condition, steps: ["body", ...condition.steps] }));
-    expect(finishedFilterOf(query).where.flatMap(parseConditions)).toEqual(onBody);
-  },
-);
+test.each([
+  ".a = 7 && .id = 5",
+  ".a=7&&[0].b=5",
+  ".a = 7 AND  .b = 5",
+  '.a = 5" and .b = 7"',
+  ".a ~ x and [y]",
+  '.a in ("x and .b", 7) and .c = 1',
+  '."x && .y" = "&&.z"',
+])("finds the same conditions in %j as the server", (query) => {
+  const onBody = parseConditions(query).map((condition) => ({ ...condition, steps: ["body", ...condition.steps] }));
+  expect(finishedFilterOf(query).where.flatMap(parseConditions)).toEqual(onBody);
+});
 
 test("a finished job has its failed step, and tells whether it was sent with output", () => {
   const job = toFinishedJob({ seq: 0, body: '{"outcome":"dead","failedStep":"charge","output":true}' });
@@ -260,6 +265,7 @@ test.each([
   ["SMTP .shop = 7 and .paid = true key:a .n > 1", { key: "a", where: [".shop = 7 and .paid = true", ".n > 1"], text: "SMTP" }],
   [".shop = 7 timed out", { where: [".shop = 7"], text: "timed out" }],
   ['.note = "a = 7 key:b" SMTP', { where: ['.note = "a = 7 key:b"'], text: "SMTP" }],
+  ['SMTP .id in (a, "b) c") timed out', { where: ['.id in (a, "b) c")'], text: "SMTP timed out" }],
   [".shop = 7 or 8", { where: [".shop = 7 or 8"] }],
   [".name = id:7", { where: [".name = id:7"] }],
   ["unknown id: 7 in monkey:a", { text: "unknown id: 7 in monkey:a" }],

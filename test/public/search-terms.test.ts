@@ -45,22 +45,34 @@ test.each([
 });
 
 test.each([
-  ["2030-01-02T00:00:00Z", "2030-01-01T00:00:00Z", "is not before Until"],
-  ["2030-01-01T00:00:00Z", "2030-01-01T00:00:00Z", "is not before Until"],
+  ["2030-01-02T00:00:00Z", "2030-01-01T00:00:00Z", "is after Until"],
+  ["2030-01-01T00:00:01Z", "2030-01-01T00:00:00Z", "is after Until"],
   ["2030-02-01T00:00:00Z", "", "is in the future"],
   ["", "yesterday", '"yesterday" for Until, which is not a time'],
 ])("the range from %p to %p is an error", (since, until, message) => {
   expect(() => readRange({ since, until }, NOW_MS)).toThrow(message);
 });
 
+test("a range from a second until the same second has all of it", () => {
+  const second = "2030-01-01T00:00:07.000Z";
+  expect(readRange({ since: second, until: second }, NOW_MS)).toEqual({ since: second, until: "2030-01-01T00:00:08.000Z" });
+});
+
+test.each([".id in (a, b)", '."first name" NOT IN [a]', ".n between 1 and 5", "[0] in a, b"])(
+  "the node reads %p as a condition",
+  (text) => {
+    expect(termsOf({ text })).toMatchObject({ where: text });
+  },
+);
+
 test("a link's time may be Unix seconds, but no date whose order of day and month is unclear", () => {
-  expect(readRange({ since: "", until: String(NOW_MS / 1000) }, NOW_MS).until).toBe("2030-01-31T12:00:00.000Z");
+  expect(readRange({ since: "", until: String(NOW_MS / 1000) }, NOW_MS).until).toBe("2030-01-31T12:00:01.000Z");
   expect(() => readRange({ since: "01/02/2027", until: "" }, NOW_MS)).toThrow("is not a time");
 });
 
 test("a link's times keep their milliseconds, and may be Unix milliseconds", () => {
-  expect(readRange({ since: "2030-01-31T11:59:58.765Z", until: String(NOW_MS) }, NOW_MS)).toEqual({
+  expect(readRange({ since: "2030-01-31T11:59:58.765Z", until: String(NOW_MS + 250) }, NOW_MS)).toEqual({
     since: "2030-01-31T11:59:58.765Z",
-    until: "2030-01-31T12:00:00.000Z",
+    until: "2030-01-31T12:00:00.251Z",
   });
 });

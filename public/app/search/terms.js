@@ -4,12 +4,14 @@ import { typedText } from "../typed-values.js";
 
 /** Tells a condition from a text. The node parses it. */
 const CONDITION = /^\s*(\.\S|\[\d+\][.\s=]).*[=<>~]/;
+/** Of these operators, the node knows only `in`. It explains the others. */
+const CONDITION_WITH_WORD = /^\s*(\.[^\s"]|\."[^"]*"|\[\d+\])\S*\s+(not\s+)?(in|between|like|contains)\b\s*\S/i;
 /** A name, which may be in double quotes, and then perhaps `:` or `=` and a value. */
 const HEADER = /^\s*("[^"]*"|[^:=]*)\s*(?:([:=])(.*))?$/s;
 /** The node's clock is known only to a few seconds. */
 const CLOCK_TOLERANCE_MS = 60_000;
 
-export const isCondition = (text) => CONDITION.test(text);
+export const isCondition = (text) => CONDITION.test(text) || CONDITION_WITH_WORD.test(text);
 
 /** Returns null if there is nothing to match. Throws if no record could match. */
 export function readTerms({ text, key, header }) {
@@ -63,19 +65,25 @@ export function parseTime(text) {
   return new Date(ms).getUTCFullYear() < 9999 ? Math.max(0, ms) : Number.NaN;
 }
 
-/** Returns null if the range has no bounds. Throws if no record could be in it. */
+/** Returns null if the range has no bounds. Throws if no record could be in it. Unlike the node's parameter, `until` is inclusive. */
 export function readRange({ since, until }, nowMs) {
   if (since + until === "") return null;
   const [sinceMs, untilMs] = [readTime(since, "Since"), readTime(until, "Until")];
-  if (sinceMs !== null && untilMs !== null && sinceMs >= untilMs) {
-    const times = `Since (${formatInstant(sinceMs)}) is not before Until (${formatInstant(untilMs)})`;
+  const endMs = untilMs === null ? null : endOf(untilMs);
+  if (sinceMs !== null && endMs !== null && sinceMs >= endMs) {
+    const times = `Since (${formatInstant(sinceMs)}) is after Until (${formatInstant(untilMs)})`;
     throw new Error(`${times}, so no record can match. Change one of them.`);
   }
   if (sinceMs !== null && sinceMs > nowMs + CLOCK_TOLERANCE_MS) {
     throw new Error(`Since (${formatInstant(sinceMs)}) is in the future, so no record can match. Enter an earlier time.`);
   }
   const format = (ms) => (ms === null ? "" : new Date(ms).toISOString());
-  return { since: format(sinceMs), until: format(untilMs) };
+  return { since: format(sinceMs), until: format(endMs) };
+}
+
+/** A row shows its time in whole seconds, so such a time stands for all of that second. */
+function endOf(ms) {
+  return ms + (ms % 1000 === 0 ? 1000 : 1);
 }
 
 function readTime(text, label) {

@@ -3,7 +3,7 @@ import { unquote } from "../../lib/encoding/json-text.ts";
 import { isBlank } from "../values/column-values.ts";
 import { FieldFinder, type FieldValues, type PathStep } from "../values/field-finder.ts";
 import { BodyLayouts, type LayoutMatch } from "./body-layouts.ts";
-import { compileComparison, type Misfit } from "./condition-order.ts";
+import { compileComparison, type Misfit, type SingleCondition } from "./condition-order.ts";
 import type { Condition, Operator } from "./condition-parser.ts";
 import { compileContains } from "./text-folding.ts";
 
@@ -55,8 +55,9 @@ export class ConditionEvaluator {
       this.#paths.push(path);
       const testAll = (test: Test): Verdict =>
         this.#match === null ? testValues(this.#text, this.#fieldsOf(path), test) : testCaptures(this.#match, at, test);
-      const test = compileTest(condition, () => this.#isDecoded);
-      if (condition.operator !== "!=") return () => testAll(test);
+      const { operator, operands } = condition;
+      const test = operands.map((operand) => compileTest({ ...operand, operator }, () => this.#isDecoded)).reduce(eitherTest);
+      if (operator !== "!=") return () => testAll(test);
       return () => (testAll(test) !== "match" && testAll(acceptAny) === "match" ? "match" : "mismatch");
     });
   }
@@ -127,7 +128,11 @@ function either(earlier: Verdict, verdict: Verdict): Verdict {
   return earlier === "match" || verdict === "mismatch" ? earlier : verdict;
 }
 
-function compileTest(condition: Condition, isDecoded: () => boolean): Test {
+function eitherTest(first: Test, second: Test): Test {
+  return (json) => either(first(json), second(json));
+}
+
+function compileTest(condition: SingleCondition, isDecoded: () => boolean): Test {
   const { operator, value } = condition;
   if (operator === "~") {
     const contains = compileContains(value);

@@ -4,7 +4,7 @@ import { parseEpoch, parseTimeText } from "../../wire/time-parser.ts";
 import { toBoolean } from "../values/column-values.ts";
 import { commonTime } from "../values/common-values.ts";
 import { compareDigits, compareNumbers, compareTexts, compareWithinMicrosecond, numberOf } from "../values/value-order.ts";
-import type { Condition } from "./condition-parser.ts";
+import type { Operand, Operator } from "./condition-parser.ts";
 
 /** A number as people type it, such as `.5` or `5.`, or paste it, with a typographic minus. */
 const TYPED_NUMBER = /^([+\u2212\u2013-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(e[+-]?\d+)?$/i;
@@ -33,13 +33,18 @@ export type Misfit = "unreadable_field" | "unreadable_value";
  */
 export type Order = (json: string, isDecoded?: boolean) => number;
 
+/** A condition's operator, with one of its values. */
+export interface SingleCondition extends Operand {
+  readonly operator: Operator;
+}
+
 export interface Comparison {
   readonly order: Order;
   /** Returns why a field without an order might have matched, or null if it is plainly something else. It also takes an object. */
   readonly misfitOf: (json: string) => Misfit | null;
 }
 
-export function compileComparison(condition: Condition): Comparison {
+export function compileComparison(condition: SingleCondition): Comparison {
   return (
     numberComparison(condition) ??
     timeComparison(condition) ??
@@ -50,7 +55,7 @@ export function compileComparison(condition: Condition): Comparison {
 }
 
 /** Like the three functions below, returns null if the value is not of its kind. */
-function numberComparison(condition: Condition): Comparison | null {
+function numberComparison(condition: SingleCondition): Comparison | null {
   const { value, isQuoted } = condition;
   const [, sign, whole, fraction, exponent = ""] = TYPED_NUMBER.exec(value) ?? [];
   if (sign === undefined) return null;
@@ -75,7 +80,7 @@ function numberComparison(condition: Condition): Comparison | null {
   return { order, misfitOf: () => (isTextForStrings ? null : "unreadable_field") };
 }
 
-function timeComparison(condition: Condition): Comparison | null {
+function timeComparison(condition: SingleCondition): Comparison | null {
   const { value } = condition;
   // A value such as 2030-01 may be the number of an invoice.
   const time = isEquality(condition) && MONTH.test(value) ? null : parseTime(value);
@@ -83,7 +88,7 @@ function timeComparison(condition: Condition): Comparison | null {
 }
 
 /** The order of such a text says nothing about a real time. Other strings may well be written as the value is. */
-function almostTimeComparison({ value }: Condition): Comparison | null {
+function almostTimeComparison({ value }: SingleCondition): Comparison | null {
   if (!ALMOST_TIME.test(value)) return null;
   const byText = textOrder(value);
   const isTime = (json: string): boolean => {
@@ -94,7 +99,7 @@ function almostTimeComparison({ value }: Condition): Comparison | null {
 }
 
 /** The parser cannot reject such a value, because a string may have that very text. */
-function almostNumberComparison(condition: Condition): Comparison | null {
+function almostNumberComparison(condition: SingleCondition): Comparison | null {
   const { value, isQuoted } = condition;
   if (isQuoted || !ALMOST_NUMBER.test(value)) return null;
   const byText = textOrder(value);
@@ -103,7 +108,7 @@ function almostNumberComparison(condition: Condition): Comparison | null {
   return { order, misfitOf: (json) => (isNumber(json) ? "unreadable_value" : null) };
 }
 
-function textComparison({ value, isQuoted }: Condition): Comparison {
+function textComparison({ value, isQuoted }: SingleCondition): Comparison {
   const wanted = isQuoted ? null : toBoolean(value);
   return { order: wanted === null ? textOrder(value) : booleanOrder(wanted, value), misfitOf: () => null };
 }
@@ -113,7 +118,7 @@ function startsWithDigit(json: string): boolean {
   return first >= "0" && first <= "9";
 }
 
-function isEquality({ operator }: Condition): boolean {
+function isEquality({ operator }: SingleCondition): boolean {
   return operator === "=" || operator === "!=";
 }
 

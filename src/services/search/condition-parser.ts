@@ -5,21 +5,33 @@
 import { PicoError } from "../../lib/errors.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import type { PathStep } from "../values/field-finder.ts";
+import { compileComparison } from "./condition-order.ts";
 
 export type Operator = "=" | "!=" | "<" | "<=" | ">" | ">=" | "~";
 
-export interface Condition {
-  readonly steps: readonly PathStep[];
-  readonly operator: Operator;
+export interface Operand {
   /** Without its quotes. */
   readonly value: string;
   readonly isQuoted: boolean;
 }
 
-const CONDITION = /^((?:\.[^\s.[\]=!<>~"]+|\."(?:[^"\\]|\\.)*"|\.?\[\d+\])+)\s*(==?|!=|[<>]=?|~)\s*(.*)$/s;
+export interface Condition {
+  readonly steps: readonly PathStep[];
+  readonly operator: Operator;
+  /** Only a list has more than one. `in` has the operator `=`, and `not in` has `!=`. */
+  readonly operands: readonly Operand[];
+}
+
+const STRING = String.raw`"(?:[^"\\]|\\.)*"`;
+const PATH = String.raw`(?:\.[^\s.[\]=!<>~"]+|\.${STRING}|\.?\[\d+\])+`;
+const CONDITION = new RegExp(String.raw`^(${PATH})\s*(==?|!=|[<>]=?|~)\s*(.*)$`, "s");
+const LIST_CONDITION = new RegExp(String.raw`^(${PATH})\s+(not\s+)?in\b\s*(.*)$`, "is");
+const LIST = /^\((.*)\)$|^\[(.*)\]$/s;
+/** Each starts where the previous one has ended. Every item ends with a comma, because one is appended to the list. */
+const LIST_ITEM = new RegExp(String.raw`(\s*${STRING}\s*|[^",()[\]]+),`, "gy");
 const PATH_STEP = /\.([^\s.[\]=!<>~"]+)|\.("(?:[^"\\]|\\.)*")|\[(\d+)\]/g;
 /** The `and` before the next condition. Quoted text is matched too, so that an `and` in it is passed over. */
-const QUOTED_OR_AND = /(?<=[.=<>~]\s*)"(?:[^"\\]|\\.)*"|(\sand\s|&&)(?=\s*(?:\.|\[\d+\]))/gi;
+const QUOTED_OR_AND = /(?<=[.=<>~(,[]\s*)"(?:[^"\\]|\\.)*"|(\sand\s|&&)(?=\s*(?:\.|\[\d+\]))/gi;
 /** The first part of a value, up to where a condition without its dot follows. */
 const BEFORE_BARE_CONDITION = /^(?:"(?:[^"\\]|\\.)*"|[^"=<>~]*?)(?:\sand\s|&&)\s*(?=[\p{L}_@][^\s=!<>~"]*\s*(?:!=|[=<>~]))/iu;
 
@@ -28,7 +40,8 @@ const WORD_OPERATOR = /^\$?(\.[\p{L}_@][^\s:=!<>~]*)(?::\s*|\s+is\s+(not\s+)?)(?
 /** What is left of a longer query. After `~`, it may well be text. */
 const LOOSE_END = /(?<=^(?:-?[\d.]+|\d{4}-\d\d-\d\d[\d:.TZ +-]*|true|false|null|".*"))\s?;$|\s(?:and|&&)$/i;
 
-const SYNTAX = 'expected a path, one of = != < <= > >= ~, and a value, as in .customer.city = "Lyon"';
+const SYNTAX = 'expected a path, one of = != < <= > >= ~ in, and a value, as in .customer.city = "Lyon"';
+const LIST_SYNTAX = 'expected values in parentheses with commas between them, as in .city in (Lyon, "Paris, TX")';
 const OR_QUOTE = "or put the value in double quotes if it is text";
 
 /** Values without quotes that are almost certainly not meant as text. Some are so only after `<` and `>`. */
@@ -37,8 +50,8 @@ const MISTAKES: readonly { readonly pattern: RegExp; readonly isOnlyInOrder?: tr
   { pattern: /^$/, isOnlyInOrder: true, remedy: 'the value is missing; give one, as in .total > 100, or "" for empty text' },
   { pattern: /^['‘“„]/, remedy: 'put text in straight double quotes, as in .customer.city = "Lyon"' },
   {
-    pattern: /^[^"]*(?:\sor\s|\|\|)\s*\.|^[^"=<>~]*(?:\sor\s|\|\|)\s*[^\s=<>~]*\s*[=<>~]|^-?[\d.]+\s+or\s+-?[\d.]+$/i,
-    remedy: `a search has no "or"; search for each alternative in turn, ${OR_QUOTE}`,
+    pattern: /^[^"]*(?:\sor\s|\|\|)/i,
+    remedy: `a search has no "or"; list the values of one field as in .id in (a, b), search for each alternative in turn, ${OR_QUOTE}`,
   },
   {
     pattern: /^[^"=<>~]*(?:[\s,;&]\.[\p{L}_@][^\s=<>~]*\s*[=<>~]|(?:\sand\s|&&)\s*(?:!?[=<>~]|not\s+\S+\s*[=<>~]|\(\.))/iu,
@@ -76,17 +89,30 @@ export function parseConditions(term: string): Condition[] {
     conditions.push(parseCondition(term.slice(start, index).trim()));
     start = index + and.length;
   }
-  return [...conditions, parseCondition(term.slice(start).trim())];
+  conditions.push(parseCondition(term.slice(start).trim()));
+  rejectEmptyRange(term, conditions);
+  return conditions;
+}
+
+/** Returns a term that has only this condition. */
+export function formatCondition({ steps, operator, operands }: Condition): string {
+  const path = steps.map((step) => (typeof step === "number" ? `[${step}]` : `.${JSON.stringify(step)}`)).join("");
+  const values = operands.map(({ value, isQuoted }) => (isQuoted ? JSON.stringify(value) : value));
+  if (values.length === 1) return `${path} ${operator} ${values[0]}`;
+  return `${path} ${operator === "=" ? "in" : "not in"} (${values.join(", ")})`;
 }
 
 /** Returns the condition that a text such as `id = 7` was probably meant to be, or null if it does not look like one. */
 export function suggestCondition(text: string): string | null {
   const withOperator = text.trim().replace(WORD_OPERATOR, (_, path: string, not?: string) => `${path} ${not ? "!=" : "="} `);
   const term = withOperator.replace(/^\$?\.?(?=[\p{L}_@])/u, ".");
-  return CONDITION.test(term) ? term : null;
+  const isList = LIST.test(LIST_CONDITION.exec(term)?.[3] ?? "");
+  return isList || CONDITION.test(term) ? term : null;
 }
 
 function parseCondition(term: string): Condition {
+  const [, listPath, not, list = ""] = LIST_CONDITION.exec(term) ?? [];
+  if (listPath !== undefined) return { steps: parsePath(term, listPath), operator: not ? "!=" : "=", operands: parseList(term, list) };
   const [, path, operator, operand] = CONDITION.exec(term) ?? [];
   if (path === undefined || operator === undefined || operand === undefined) {
     const suggestion = suggestCondition(term);
@@ -94,16 +120,58 @@ function parseCondition(term: string): Condition {
     throw invalid(term, suggestion === null ? SYNTAX : `${rule}; write ${quoteInput(suggestion)}`);
   }
   rejectMistakes(term, operator, operand);
-  const unquote = (json: string): string => {
-    try {
-      return JSON.parse(json);
-    } catch {
-      throw invalid(term, SYNTAX);
-    }
-  };
-  const steps = Array.from(path.matchAll(PATH_STEP), ([, name, quoted, index]) => name ?? (quoted ? unquote(quoted) : Number(index)));
-  const isQuoted = operand.startsWith('"');
-  return { steps, operator: operator === "==" ? "=" : (operator as Operator), value: isQuoted ? unquote(operand) : operand, isQuoted };
+  const operands = [parseOperand(term, operand)];
+  return { steps: parsePath(term, path), operator: operator === "==" ? "=" : (operator as Operator), operands };
+}
+
+function parsePath(term: string, path: string): PathStep[] {
+  return Array.from(path.matchAll(PATH_STEP), ([, name, quoted, index]) => name ?? (quoted ? unquote(term, quoted) : Number(index)));
+}
+
+function parseList(term: string, list: string): Operand[] {
+  const [, inParentheses, inBrackets] = LIST.exec(list) ?? [];
+  const text = `${inParentheses ?? inBrackets ?? ""},`;
+  const items = Array.from(text.matchAll(LIST_ITEM), ([, item = ""]) => item);
+  const isWhole = `${items.join(",")},` === text;
+  if (!isWhole || items.length === 0 || items.some((item) => item.trim() === "")) throw invalid(term, LIST_SYNTAX);
+  return items.map((item) => {
+    rejectMistakes(term, "=", item.trim());
+    return parseOperand(term, item.trim());
+  });
+}
+
+function parseOperand(term: string, text: string): Operand {
+  const isQuoted = text.startsWith('"');
+  return { value: isQuoted ? unquote(term, text) : text, isQuoted };
+}
+
+function unquote(term: string, json: string): string {
+  try {
+    return JSON.parse(json);
+  } catch {
+    throw invalid(term, SYNTAX);
+  }
+}
+
+/** Two items of an array could meet such bounds, but they are almost always swapped, or meant as alternatives. */
+function rejectEmptyRange(term: string, conditions: readonly Condition[]): void {
+  for (const lower of conditions.filter(({ operator }) => operator.startsWith(">"))) {
+    const uppers = conditions.filter(({ operator, steps }) => operator.startsWith("<") && Bun.deepEquals(steps, lower.steps));
+    if (!uppers.some((upper) => isEmptyRange(lower, upper))) continue;
+    const remedy = "swap the bounds for the values between them, or search for each bound in turn for those outside";
+    throw invalid(term, `no value is within these bounds; ${remedy}`);
+  }
+}
+
+function isEmptyRange(lower: Condition, upper: Condition): boolean {
+  const [from] = lower.operands;
+  const [to] = upper.operands;
+  if (from === undefined || to === undefined) return false;
+  // Each bound decides how fields are compared with it, so both must agree.
+  const toOrder = compileComparison({ ...from, operator: lower.operator }).order(JSON.stringify(to.value));
+  const fromOrder = compileComparison({ ...to, operator: upper.operator }).order(JSON.stringify(from.value));
+  const includesBounds = lower.operator === ">=" && upper.operator === "<=";
+  return includesBounds ? toOrder < 0 && fromOrder > 0 : toOrder <= 0 && fromOrder >= 0;
 }
 
 function rejectMistakes(term: string, operator: string, operand: string): void {

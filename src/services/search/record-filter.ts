@@ -90,8 +90,9 @@ export function compileFilter(terms: FilterTerms): RecordFilter {
 function partsOf({ key, text = "", header, where }: FilterTerms): FilterParts {
   const isTooLong = header.length + where.length > TERMS_MAX || [text, ...where].some(({ length }) => length > TERM_CHARACTERS_MAX);
   const conditions = isTooLong ? [] : where.flatMap(parseConditions);
-  if (isTooLong || header.length + conditions.length > TERMS_MAX) {
-    throw new PicoError("bad_request", `a search may have ${TERMS_MAX} conditions of ${TERM_CHARACTERS_MAX} characters; shorten it`);
+  if (isTooLong || header.length + conditions.flatMap(({ operands }) => operands).length > TERMS_MAX) {
+    const limit = `a search may have ${TERMS_MAX} conditions of ${TERM_CHARACTERS_MAX} characters, and each value of a list counts as one`;
+    throw new PicoError("bad_request", `${limit}; shorten it`);
   }
   // A string key that has a schema is decoded to JSON, with quotes.
   const keys = key === undefined ? null : spellingsOfKey(utf8Encoder.encode(key));

@@ -185,7 +185,12 @@ describe("the syntax", () => {
     [".a ~ 7;", ['"x = 7;"'], ["7"]],
     [".a = x;y;", ['"x;y;"'], []],
     [".a =", ['""'], ['"x"']],
-    [".a = this or that", ['"this or that"'], ['"this"']],
+    ['.a = "this or that"', ['"this or that"'], ['"this"']],
+    [".a in (x, New York,7)", ['"x"', '"New York"', "7.0", '["y","x"]'], ['"y"', '"x, New York"', "8"]],
+    ['.a IN ["x, y", "1.10", ") and .b = 1"] and .a != z', ['"x, y"', '"1.10"', '") and .b = 1"'], ['"x"', '"1.1"']],
+    [".a not in (x, 7)", ['"y"', "8", "null"], ['"x"', "7", '["y","x"]']],
+    [".a >= 5 and .a <= 5", ["5"], ["4"]],
+    [".a >= 2030 and .a < 2030-02-01", ['"2030-01-31"'], ['"2030-02-01"']],
     ['.a > "1,000"', ['"2"'], ['"0"']],
   ])("%s", check);
 
@@ -198,6 +203,17 @@ describe("the syntax", () => {
     [".a = 1 or b = 2", 'no "or"'],
     ['.a = "x" || .a = "y"', 'no "or"'],
     [".a = 1 or 2", 'no "or"'],
+    [".id = a or b", ".id in (a, b)"],
+    [".id in a, b", "values in parentheses"],
+    [".id in ()", "values in parentheses"],
+    [".id in (a, , b)", "values in parentheses"],
+    [".id in (a) or .b in (c)", "values in parentheses"],
+    [".id in ('a', 'b')", "straight double quotes"],
+    ["id in (a, b)", 'write ".id in (a, b)"'],
+    [".n between 1 and 5", "one of = !="],
+    [".n > 10 and .n < 5", "no value is within these bounds"],
+    [".n < 5 and .b = 1 and .n >= 5", "no value is within these bounds"],
+    [".at >= 2030-02-01 and .at <= 2030-01-31T12:00:00Z", "no value is within these bounds"],
     [".a = 1, .b = 2", 'with "and"'],
     [".a > 5 and < 10", 'with "and"'],
     [".a = “Lyon”", "straight double quotes"],
@@ -227,5 +243,6 @@ describe("the syntax", () => {
 
   test("joined conditions count towards the limit", () => {
     expect(compile(Array(17).fill(".a = 1").join(" and "))).toThrow("16 conditions");
+    expect(compile(`.a in (${Array(17).fill("1").join()})`)).toThrow("16 conditions");
   });
 });

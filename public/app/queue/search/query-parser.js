@@ -5,10 +5,13 @@ const STRING = String.raw`"(?:[^"\\]|\\.)*"`;
 const NAME = "(?:id|key|parent|outcome)";
 /** Strings are matched so that they are passed over. Only a first term may have a space after its colon, which is common in errors. */
 const STRING_OR_TERM = new RegExp(String.raw`${STRING}|(?:^(${NAME}):\s*|(?<=\s)(${NAME}):)(${STRING}(?=\s|$)|\S+)`, "gi");
-const STRING_OR_CONDITION = new RegExp(String.raw`${STRING}|(?<=\s)((?:\.[\p{L}_@"]|\[\d+\])[^\s=!<>~]*\s*!?[=<>~])`, "gu");
+const STRING_OR_CONDITION = new RegExp(
+  String.raw`${STRING}|(?<=\s)((?:\.[\p{L}_@"]|\[\d+\])[^\s=!<>~]*(?:\s*!?[=<>~]|\s+(?:not\s+)?in\s*[(\[]))`,
+  "giu",
+);
 /** A value needs no quotes, and may have spaces. So a text can follow only a value whose end is clear. */
 const TEXT_AFTER_VALUE = new RegExp(
-  String.raw`^((?:${STRING}|[^"])*(?:[=<>]\s*(?:-?[\d.]+|true|false|null)|[=<>~]\s*${STRING}))\s+(?!(?:and|or)\b|[&|\s])([^=<>~]+)$`,
+  String.raw`^((?:${STRING}|[^"])*(?:[=<>]\s*(?:-?[\d.]+|true|false|null)|[=<>~]\s*${STRING}|\sin\s*\((?:${STRING}|[^")])*\)))\s+(?!(?:and|or)\b|[&|\s])([^=<>~]+)$`,
   "i",
 );
 const WHOLE_STRING = new RegExp(`^${STRING}$`);

@@ -4,7 +4,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { shellQuote } from "../../../lib/shell-quote.ts";
 import { parseRef } from "../../../wire/jobs.ts";
 import { compileTextSearch } from "../../search/byte-search.ts";
-import { type Condition, parseConditions } from "../../search/condition-parser.ts";
+import { type Condition, formatCondition, parseConditions } from "../../search/condition-parser.ts";
 import type { FilterTerms } from "../../search/record-filter.ts";
 import { type JobFilterTerms, rejectEmptyTerms } from "../definitions/filters/job-filter.ts";
 import { searchedHeadersOf } from "../definitions/filters/searched-headers.ts";
@@ -21,10 +21,12 @@ export interface FinishedFilter {
 export function compileFinishedFilter(refPrefix: string, filters: JobFilterTerms): FinishedFilter {
   rejectEmptyTerms(filters);
   rejectDroppedHeaders(filters.header);
-  const { id, where, ...others } = filters;
+  const { id, outcome, where, ...others } = filters;
   const { text } = filters;
   // Several queues may share the stream. Its field `queue` has the stored name, which a token with an automatic prefix does not know.
-  const ofJob = [`.ref ~ "${refPrefix}-"`, ...(id === undefined ? [] : [`.id = ${JSON.stringify(id)}`])];
+  const ofJob = [`.ref ~ "${refPrefix}-"`];
+  if (id !== undefined) ofJob.push(`.id = ${JSON.stringify(id)}`);
+  if (outcome !== undefined) ofJob.push(`.outcome = ${JSON.stringify(outcome)}`);
   const hasText = compileTextSearch(text ?? "");
   return {
     terms: { ...others, where: [...ofJob, ...where.flatMap(parseConditions).map(toConditionOnBody)] },
@@ -52,7 +54,6 @@ function rejectDroppedHeaders(terms: readonly string[]): void {
   throw new PicoError("bad_request", `${problem}; filter by id, or search the stream's fields with pico read --where`, { what: "header" });
 }
 
-function toConditionOnBody({ steps, operator, value, isQuoted }: Condition): string {
-  const path = steps.map((step) => (typeof step === "number" ? `[${step}]` : `.${JSON.stringify(step)}`)).join("");
-  return `.body${path} ${operator} ${isQuoted ? JSON.stringify(value) : value}`;
+function toConditionOnBody(condition: Condition): string {
+  return formatCondition({ ...condition, steps: ["body", ...condition.steps] });
 }

@@ -22,6 +22,8 @@ const JOB_COST_BYTES = 128;
 
 export interface JobFilterTerms extends FilterTerms {
   readonly id?: string | undefined;
+  /** Only finished jobs have one. */
+  readonly outcome?: string | undefined;
 }
 
 /** An `OmissionReason` says why the job could not be tested, as when its body cannot be decoded. Such a job might have matched. */
@@ -29,6 +31,7 @@ export type JobVerdict = "match" | "mismatch" | OmissionReason;
 
 export interface FilteredJob extends SentJob {
   readonly error: string | null;
+  readonly outcome?: string;
 }
 
 /** Returns a verdict for each job. */
@@ -59,7 +62,8 @@ export function compileJobFilter(terms: JobFilterTerms, decoder: RecordDecoder |
     const verdicts: JobVerdict[] = [];
     for (const job of jobs) {
       const hasId = terms.id === undefined || hasJobId(job.record, terms.id);
-      verdicts.push(hasId ? yield* verdictOf(job) : "mismatch");
+      const hasOutcome = terms.outcome === undefined || job.outcome === terms.outcome;
+      verdicts.push(hasId && hasOutcome ? yield* verdictOf(job) : "mismatch");
       bytesSincePause += JOB_COST_BYTES;
       if (bytesSincePause >= STEP_BYTES) {
         bytesSincePause = 0;
@@ -83,7 +87,9 @@ export function rejectEmptyTerms({ id, key, text, header, where }: JobFilterTerm
   }
   for (const term of where) {
     // `.note = ""` is a deliberate test for an empty string. But `~` means "contains", and every string contains the empty one.
-    const lacksValue = parseConditions(term).some(({ operator, value, isQuoted }) => value === "" && (!isQuoted || operator === "~"));
+    const lacksValue = parseConditions(term).some(({ operator, operands }) =>
+      operands.some(({ value, isQuoted }) => value === "" && (!isQuoted || operator === "~")),
+    );
     if (lacksValue) throw invalidField("parameter", "where", 'a condition with a value, as in .shop = 7 or .note = ""', term);
   }
 }
