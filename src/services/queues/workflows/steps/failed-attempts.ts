@@ -1,13 +1,14 @@
 /**
  * Stores the records about a step's failures (`retry`, `failed` and `reopened`, see `step-format.ts`), and shows those failures on the
- * job: in its error while it waits for the step's next attempt, and in the attempts of its dead letter.
+ * job: in its error until the step has an outcome, and in the attempts of its dead letter.
  */
 import { settlesWithin } from "../../../../lib/clock.ts";
 import type { Random } from "../../../../lib/random.ts";
+import { positionOfInvalidSignal } from "../../../../wire/invalid-signal.ts";
 import { STEP_WAIT_MS_MAX } from "../../../../wire/jobs.ts";
 import type { QueueSettings } from "../../../../wire/queue-settings.ts";
 import { backoffMs, truncateError } from "../../core/endings/settlement.ts";
-import type { NewStep, Settlement } from "../../definitions/queue-service.ts";
+import type { Failure, NewStep, Settlement } from "../../definitions/queue-service.ts";
 import { parseReceipt } from "../../definitions/receipt.ts";
 import type { JobStreamsContext } from "../../results/storage/job-streams.ts";
 import type { Entry } from "../../state/entries/entry.ts";
@@ -25,6 +26,7 @@ const SLOWDOWN_MS = 100;
 const OWN_BACKOFF_GROWTH_MAX = 128;
 /** How long a rejection waits for its job's steps. It then goes on with the job's own count, so that it works while the store is down. */
 const COUNT_WAIT_MS = 2000;
+const TYPES_WITHOUT_PROGRESS: readonly NewStep["type"][] = ["retry", "reopened", "elapsed"];
 
 interface FailedAttemptsDeps {
   readonly owners: StepOwners;
@@ -46,15 +48,35 @@ export class FailedAttempts {
     const { state } = this.context;
     const { streams, random } = this.deps;
     const { settings } = state.config;
-    const { attempt, error, backoffMs: firstMs } = parseFailedAttempt(step);
+    const { attempt, backoffMs: firstMs } = parseFailedAttempt(step);
     const { retryCount } = (await streams.summaryOf(stream)).waits.failures;
     const wantedMs = step.ms ?? backoffMs(withStepBackoff(settings, firstMs), attempt, random.fraction());
     const ms = Math.max(wantedMs, (retryCount + 1 - PROMPT_RETRIES_MAX) * SLOWDOWN_MS);
     if (!(await streams.append(stream, [{ ...step, ms }], tail))) return false;
     state.countAttempt("failed");
-    if (entry.state === "leased")
-      state.details.noteError(entry, { error: truncateError(error.message), failedStep: step.name.toWellFormed() });
+    if (entry.state === "leased") state.details.noteError(entry, failureOf(step));
     return true;
+  }
+
+  /**
+   * Call it under the lock of the job's steps, after a job with an error has stored this record under its current lease. If the record shows that the
+   * handler has got further, the job's last error no longer applies, unless a step still waits for its next attempt.
+   */
+  async noteProgress(stream: string, entry: Entry, step: NewStep): Promise<void> {
+    const { details } = this.context.state;
+    const { streams } = this.deps;
+    const { leaseId } = entry;
+    const failedStep = details.of(entry)?.failedStep;
+    if (TYPES_WITHOUT_PROGRESS.includes(step.type)) return;
+    // The signal can be replaced only while the job has this error (`signal-replacement.ts`).
+    if (positionOfInvalidSignal(failedStep) !== null) return;
+    const { backoffs } = (await streams.summaryOf(stream)).waits.failures;
+    if (backoffs.some(({ name }) => name.toWellFormed() === failedStep)) return;
+    const backoff = backoffs.at(-1);
+    const retry = backoff === undefined ? undefined : await streams.readOne(stream, backoff.index);
+    if (!isLeased(entry, leaseId)) return;
+    if (retry === undefined) details.forgetError(entry);
+    else details.noteError(entry, failureOf(retry));
   }
 
   /** Also returns false if the step has not failed, or if something stored may depend on its failure. */
@@ -101,6 +123,10 @@ function withStepBackoff(settings: QueueSettings, firstMs: number | undefined): 
   if (firstMs === undefined) return settings;
   const grownMs = Math.min(OWN_BACKOFF_GROWTH_MAX * firstMs, STEP_WAIT_MS_MAX);
   return { ...settings, backoffMs: firstMs, backoffMaxMs: Math.max(settings.backoffMaxMs, grownMs) };
+}
+
+function failureOf(retry: NewStep): Failure {
+  return { error: truncateError(parseFailedAttempt(retry).error.message), failedStep: retry.name.toWellFormed() };
 }
 
 function isLeased(entry: Entry, leaseId: number): boolean {

@@ -69,7 +69,18 @@ describe("a backoff", () => {
     const again = await queue.receiveOne(NEW_WORKER);
     await exchange(queue, again, 1, { type: "step", name: "ship" });
     await queue.settle({ snooze: [{ receipt: again.receipt, delayMs: 60_000 }] });
-    expect((await queue.job(job.ref)).wait).toBeUndefined();
+    const recovered = await (await queue.restart()).job(job.ref);
+    expect([recovered.wait, recovered.error, recovered.failedStep]).toEqual([undefined, undefined, undefined]);
+  });
+
+  test("has its error shown again once a step that has failed later succeeds", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, job } = await leasedJob(cluster);
+    const other = { type: "retry", name: "mail", value: { attempt: 1, error: { name: "Error", message: "no route" } } };
+    await storeAll(queue, job, [failure("retry", 1), other, { type: "step", name: "pack" }]);
+    expect(await queue.job(job.ref)).toMatchObject({ error: "no route", failedStep: "mail" });
+    await exchange(queue, job, 3, { type: "step", name: "mail" });
+    expect(await queue.job(job.ref)).toMatchObject({ error: "the carrier is down", failedStep: "ship" });
   });
 
   test("of a step that was given up is not shown instead of a later sleep", async () => {
@@ -91,6 +102,31 @@ test("retries do not end at the limit of records, but slow down after the first 
   expect(await exchange(queue, job, count, { type: "step", name: "ship" })).toMatchObject({ stored: true });
   expect(await exchange(queue, job, count + 1, { ...failure("retry", 1), name: "notify" })).toMatchObject({ stored: true });
   expect([999, 1000, 2000].map((at) => responses[at].steps[0].ms)).toEqual([0, 100, 100_100]);
+});
+
+describe("an error from outside the steps no longer applies", () => {
+  async function failOnce(cluster: PayloadCluster, steps: readonly object[]) {
+    const { queue, job } = await leasedJob(cluster);
+    await storeAll(queue, job, steps);
+    await queue.settle({ retry: [{ receipt: job.receipt, delayMs: 0, error: "out of memory" }] });
+    const again = await queue.receiveOne(NEW_WORKER);
+    expect(await queue.job(job.ref)).toMatchObject({ error: "out of memory" });
+    return { queue, job: again };
+  }
+
+  test("once the job stores a step", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, job } = await failOnce(cluster, []);
+    await storeAll(queue, job, [{ type: "step", name: "ship" }]);
+    expect((await queue.call("GET", "/messages?state=leased&text=memory")).messages).toEqual([]);
+  });
+
+  test("once the job is back at its wait", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, job } = await failOnce(cluster, [{ type: "wait", name: "approval", ms: 60_000 }]);
+    await queue.settle({ snooze: [{ receipt: job.receipt, delayMs: 60_000 }] });
+    expect((await queue.job(job.ref)).error).toBeUndefined();
+  });
 });
 
 describe("a dead letter", () => {
