@@ -47,6 +47,18 @@ export async function listJobs(name, { state, filter, order, brief, cursor, limi
   return (await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS })).value;
 }
 
+/** Returns `{ messages, next?, scanned, omissions }`: the kept jobs that match, latest first, in the form of a lookup. */
+export async function listKeptJobs(name, { filter, cursor, limit, signal }) {
+  const path = `${queuePath(name)}/finished${encodeQuery({ ...filter, order: "newest", cursor, limit })}`;
+  const { value: page } = await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS });
+  if (page.searched !== "kept") throw new Error("the queue's kept jobs were not searched, because its settings have changed; try again");
+  const messages = page.messages.map((job) => {
+    const hasOutput = job.headers?.some((header) => header.name === "pico-output") === true;
+    return { headers: [], ...job, state: "done", isKept: true, isBodyOmitted: job.bodyOmitted === true, hasOutput };
+  });
+  return { ...page, messages };
+}
+
 /** Returns its reference. */
 export async function sendJob(name, job) {
   return (await sendJson("POST", `${queuePath(name)}/messages`, job)).ref;
@@ -76,11 +88,15 @@ export async function findJobOrAbsence(name, ref, signal) {
   return { ref, state: "done", absence: subcode === "job_in_doubt" ? "in doubt" : "not found" };
 }
 
-/** Returns the latest events. One that has a `value` also has it as `valueJson`, in which numbers keep all their digits. */
-export async function readJobOutput(name, ref, signal) {
-  const { value, text } = await sendForJson(`${jobPath(name, ref)}/output`, { signal });
+/**
+ * Returns `{ events, next }`, which are the latest without `from`. An event that has a `value` also has it as `valueJson`, in which numbers
+ * keep all their digits.
+ */
+export async function readJobOutput(name, ref, { from, signal } = {}) {
+  const { value, text } = await sendForJson(`${jobPath(name, ref)}/output${encodeQuery({ from })}`, { signal });
   const exact = parseExactJson(text);
-  return value.events.map((event, at) => ({ ...event, valueJson: JSON.stringify(exact.events[at].value) }));
+  const events = value.events.map((event, at) => ({ ...event, valueJson: JSON.stringify(exact.events[at].value) }));
+  return { events, next: value.next };
 }
 
 /** Returns `{ steps, next, more }`. A step's `valueJson`, and the `resultJson` of a child's end, keep all the digits of their numbers. */

@@ -76,7 +76,7 @@ export function makeJobPage({ name, job: ref, died }, { listHref, onChanged, ref
     offer.hidden = job.state !== "done" || job.isKept || job.absence !== undefined || (Boolean(queue.finishedJobs) && !isStreamDenied);
     renderWhenChanged(offer, [queue.source, queue.finishedJobs, queue.keepFinishedMs], () => offerNodes(name, queue, refresh));
     buttons.show(job, queue);
-    content.show(job);
+    content.show(job, queue);
     details.show(job, parent.current());
     if (isParentDue) void parent.poll(job.parent);
     isParentDue &&= job.parent === undefined;

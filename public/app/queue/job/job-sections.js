@@ -104,21 +104,3 @@ export function describeOutput(events, lastError = "") {
   });
   return lines.join("\n");
 }
-
-/**
- * Returns the current attempt's latest percentage, or null if it has reported none. A command reports its progress as text. A workflow that
- * has only repeated its reports since it woke is still where it was before.
- */
-export function percentOf(events) {
-  let isReplaying = false;
-  for (const { type, value, repeat } of events.toReversed()) {
-    const isRepeat = repeat === true || type === "repeated";
-    isReplaying ||= isRepeat;
-    if (isRepeat || (isReplaying && type === "started")) continue;
-    if (type !== "progress") return null;
-    const percent = value?.percent ?? value;
-    if (typeof percent === "number") return Number.isFinite(percent) ? percent : null;
-    if (typeof percent === "string" && /^\s*\d{1,3}(\.\d+)?\s*%?\s*$/.test(percent)) return Number.parseFloat(percent);
-  }
-  return null;
-}

@@ -14,7 +14,7 @@ const COST = "Each body is then stored once more, and a small job takes more of 
 /** `refresh` reloads the queue. */
 export function offerNodes(name, queue, refresh) {
   const { source, finishedJobs, keepFinishedMs } = queue;
-  const kept = keepFinishedMs > 0 && `${describeKeeping(queue)} Find it by its id or its reference. Of its other jobs,`;
+  const kept = keepFinishedMs > 0 && `${describeKeeping(queue)} A search finds only those. Of its other jobs,`;
   if (finishedJobs) {
     const remedy = `To search all finished jobs and see their bodies, it needs the operation view on ${finishedJobs}.`;
     const limit = kept ? `${kept} your token may see only how the latest ended.` : "Your token may see only how the latest jobs ended.";

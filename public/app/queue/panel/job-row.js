@@ -7,7 +7,7 @@ import { readJobOutput } from "../api.js";
 import { takenMessagesNoteOf } from "../errors/summary.js";
 import { makeJobButtons } from "../job/job-buttons.js";
 import { ageOf, describeStatus, errorLineOf, headerOf, namesOf, previewOf, showState } from "../job/job-facts.js";
-import { percentOf } from "../job/job-sections.js";
+import { makeProgressReader } from "../job/job-progress.js";
 import { parseRef } from "../refs.js";
 
 const COLUMNS = ["State", "Job", "Preview", "Age", "Attempts"];
@@ -69,6 +69,7 @@ function passClickTo(link, { button, ctrlKey, metaKey, shiftKey }) {
 /** Returns `{ node, show(job) }`. Each new object for a running job with an output costs a request. */
 function makeProgressBar(name, visibility) {
   const node = element("progress", { max: 100, "aria-label": "Progress", hidden: true });
+  const readPercent = makeProgressReader(name);
   let shown = null;
   let isReading = false;
   const show = async (job) => {
@@ -78,9 +79,9 @@ function makeProgressBar(name, visibility) {
     shown = job;
     isReading = true;
     // The job's page says why an output cannot be read.
-    const [{ value: events = [] }] = await Promise.allSettled([readJobOutput(name, job.ref)]);
+    const reading = readJobOutput(name, job.ref).then((latest) => readPercent(job.ref, latest));
+    const [{ value: percent = null }] = await Promise.allSettled([reading]);
     isReading = false;
-    const percent = percentOf(events);
     node.hidden = percent === null;
     if (percent !== null) node.value = percent;
   };

@@ -14,6 +14,7 @@ import { makeGroupList, surveyErrors } from "../errors/group-list.js";
 import { openGroupView } from "../errors/group-view.js";
 import { parseRef } from "../refs.js";
 import { FOLLOWED_JOBS_MAX, FollowUp } from "../search/follow-up.js";
+import { KeptScan } from "../search/kept-scan.js";
 import { adviceWithoutMatches, problemOf } from "../search/query.js";
 import { onlyIdOf } from "../search/query-parser.js";
 import { TabSearches } from "../search/tab-searches.js";
@@ -31,7 +32,7 @@ import { Visibility } from "./visibility.js";
 /** While jobs keep failing, a count on every poll would read megabytes each time, and move the groups under the pointer. */
 const SURVEY_INTERVAL_MS = 15_000;
 
-/** The queue's own list of finished jobs has nothing that a filter could match. */
+/** For a search of finished jobs, if the queue has only its history, which has nothing that a filter could match. */
 const NO_VIEW = { start: () => {}, content: () => ({ jobs: [], error: null, isLoading: false, back: null, forward: null }) };
 
 /**
@@ -62,6 +63,9 @@ export function makeJobs(name, { refresh, navigate, signal }) {
 
   const currentState = () => stateOfTab(route.tab) ?? defaultState;
   const currentStream = () => (isStreamDenied ? null : (queue.finishedJobs ?? null));
+  const hasKeptJobs = () => queue.keepFinishedMs > 0;
+  /** Whether the finished jobs are still where the searches look for them. */
+  const areSearchesCurrent = () => searches !== null && currentStream() === searches.stream && hasKeptJobs() === searches.hasKeptJobs;
   const isDeadTab = () => currentState() === "dead";
   const dropSurvey = () => {
     survey?.stop();
@@ -97,8 +101,8 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     onSearch(text);
     if (text === "" || parseRef(text) !== null) return;
     const searchSignal = viewAbort.signal;
-    // Without a stream, the tab of finished jobs cannot search for `id:order-7`.
-    const id = (view === NO_VIEW ? onlyIdOf(text) : null) ?? text;
+    // Without a stream, a lookup of `id:order-7` knows more endings than a search does, such as that of a discarded letter.
+    const id = (currentState() === "done" && currentStream() === null ? onlyIdOf(text) : null) ?? text;
     const { ref } = await lookUpId(name, id, searchSignal).catch(() => ({ ref: null }));
     if (ref !== null && !searchSignal.aborted && !visibility.isHidden) navigate(queueHref(name, { job: ref }));
   };
@@ -147,10 +151,10 @@ export function makeJobs(name, { refresh, navigate, signal }) {
   const parts = [
     tabs.node,
     tools,
+    problem,
     offer,
     searchBar.node,
     groupList.node,
-    problem,
     table,
     empty,
     element("div", { class: "acts job-paging" }, back, forward),
@@ -162,7 +166,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     if (signal.aborted) return;
     const content = view.content();
     const state = currentState();
-    if (state === "done" && isDenied(content.search?.error)) {
+    if (state === "done" && searches.stream !== null && isDenied(content.search?.error)) {
       isStreamDenied = true;
       return openView();
     }
@@ -171,7 +175,9 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     // The search box shows the error of a query that cannot match.
     const isQueryInvalid = problemOf(route.search) !== null;
     const error = content.error ?? followUps.get(shownSearch())?.error ?? null;
-    searchBar.show(content.search === survey || isQueryInvalid ? {} : content, route.search !== "");
+    // A search that the node has refused cannot be continued.
+    const isRefused = content.search?.error?.status === 400;
+    searchBar.show(content.search === survey || isQueryInvalid || isRefused ? {} : content, route.search !== "");
     groupList.show(isDeadTab() ? (content.search ?? survey) : null, route);
     offer.hidden = state !== "done" || searches.stream !== null;
     renderWhenChanged(offer, [queue.source, queue.finishedJobs, queue.keepFinishedMs], () => offerNodes(name, queue, refresh));
@@ -196,7 +202,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     const search = searches.covers(state) ? searches.open(state, queue) : null;
     if (route.error !== "") return openGroupView({ ...common, search: search ?? survey, pattern: route.error, isFiltered });
     if (search !== null) return openSearchView({ ...common, search, isFiltered });
-    return route.search === "" ? openListView({ ...common, state }) : NO_VIEW;
+    return route.search === "" ? openListView({ ...common, state, hasKeptJobs: hasKeptJobs() }) : NO_VIEW;
   };
   const openView = () => {
     if (queue === null) return;
@@ -204,9 +210,9 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     viewAbort = new AbortController();
     const query = route.search;
     // The plain list of finished jobs is cheap, and should be up to date when it is opened.
-    if (query === "" || query !== searches?.query || currentStream() !== searches.stream) {
+    if (query === "" || query !== searches?.query || !areSearchesCurrent()) {
       searches?.clear();
-      searches = new TabSearches({ name, query, stream: currentStream(), onChange: render, visibility });
+      searches = new TabSearches({ name, query, stream: currentStream(), hasKeptJobs: hasKeptJobs(), onChange: render, visibility });
     }
     rows = new Map();
     updateSurvey();
@@ -223,7 +229,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     if (current.finishedJobs !== queue?.finishedJobs) isStreamDenied = false;
     queue = current;
     defaultState ??= ["dead", "leased", "ready", "delayed"].find((state) => queue[state] > 0) ?? "ready";
-    if (currentStream() !== searches?.stream) return openView();
+    if (!areSearchesCurrent()) return openView();
     updateSurvey();
     render();
     view.poll?.();
@@ -270,13 +276,13 @@ function emptyTextOf({ search, forward }, state, route, queue) {
   const { historyMax, finishedJobs, keepFinishedMs } = queue;
   if (route.error !== "") return describeEmptyGroup(queue);
   if (route.search !== "" && search === undefined) {
-    const which = keepFinishedMs > 0 ? "a kept job" : "a job that has just ended";
-    return `Only a reference, or the id of ${which}, can find a finished job here. Search then opens its page.`;
+    return "Only a reference, or the id of a job that has just ended, can find a finished job here. Search then opens its page.";
   }
-  if (route.search !== "") return `No job in this tab matches. ${adviceWithoutMatches(route.search)}`.trim();
+  const searched = search?.scan instanceof KeptScan ? "kept job" : "job in this tab";
+  if (route.search !== "") return `No ${searched} matches. ${adviceWithoutMatches(route.search)}`.trim();
   if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
   if (forward !== null) return "None in this part of the queue.";
-  return state === "done" && historyMax === 0
+  return state === "done" && historyMax === 0 && keepFinishedMs === 0
     ? "The queue lists no finished jobs, because its history is turned off."
     : TABS[state].emptyText;
 }

@@ -1,10 +1,11 @@
 /** The view of a tab without a search: one page of the queue's own list, which each poll loads again. */
 import { listJobs } from "../api.js";
+import { listFinishedJobs } from "./finished-list.js";
 
 export const PAGE_JOBS = 25;
 
-/** Returns a view, as `jobs.js` describes it. */
-export function openListView({ name, state, render, signal }) {
+/** Returns a view, as `jobs.js` describes it. `hasKeptJobs` says whether the queue keeps finished jobs. */
+export function openListView({ name, state, hasKeptJobs, render, signal }) {
   /** The cursors of the pages up to the one that is shown. */
   let cursors = [""];
   let page = null;
@@ -17,14 +18,15 @@ export function openListView({ name, state, render, signal }) {
   };
   const load = async () => {
     const order = state === "dead" ? "newest" : undefined;
-    const request = listJobs(name, { state, order, cursor: cursors.at(-1), limit: PAGE_JOBS, signal });
+    const list = state === "done" && hasKeptJobs ? listFinishedJobs : listJobs;
+    const request = list(name, { state, order, cursor: cursors.at(-1), limit: PAGE_JOBS, signal });
     loading = request;
     const [{ value, reason = null }] = await Promise.allSettled([request]);
     if (loading !== request || signal.aborted) return;
     loading = null;
     if (value?.messages.length === 0 && value.next === undefined && cursors.length > 1) return turn([""]);
     page = value ?? page;
-    error = reason;
+    error = reason ?? value.error ?? null;
     render();
   };
   const content = () => {

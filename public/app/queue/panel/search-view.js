@@ -62,7 +62,8 @@ export function makeSearchBar(restart) {
     setText(unread, describeOmissions(scan.omissions));
     setText(toggle, isRunning ? "Stop" : "Continue");
     setText(again, isFiltered ? "Search again" : "Refresh");
-    bar.value = scan.scanned / Math.max(1, scan.total);
+    if (scan.total === null) bar.removeAttribute("value");
+    else bar.value = scan.scanned / Math.max(1, scan.total);
     bar.hidden = !isRunning;
     toggle.hidden = isComplete || isFull;
     toggle.onclick = ignoringRepeats(isRunning ? () => search.stop() : resume);
@@ -79,7 +80,8 @@ function describeResult({ jobs, scan, startedAtMs }, isFiltered) {
 function describeProgress({ jobs, scan, isRunning, isFull }) {
   const state = isRunning ? "Searching" : "Stopped";
   if (scan.scanned === 0) return state;
-  const scope = `${formatCount(scan.scanned)} of ${formatNumberOf(Math.max(scan.total, scan.scanned), "job")}`;
+  const all = formatNumberOf(Math.max(scan.total, scan.scanned), "job");
+  const scope = scan.total === null ? all : `${formatCount(scan.scanned)} of ${all}`;
   const progress = `${state}: ${formatCount(jobs.length)} matching in ${scope}`;
   return isFull ? `${progress}. The page holds no more, so narrow the search.` : progress;
 }

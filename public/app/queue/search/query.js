@@ -3,7 +3,7 @@ import { parseQuery } from "./query-parser.js";
 
 const OUTCOMES = ["succeeded", "dead", "cancelled", "purged", "duplicate", "taken", "lost"];
 /** A quoted string, which is left alone, or the place where a condition's path starts, as in `src/services/search/condition-parser.ts`. */
-const STRING_OR_PATH_START = /(?<=[.=<>~]\s*)"(?:[^"\\]|\\.)*"|((?:^|\sand\s|&&)\s*)(?=\.|\[\d+\])/gi;
+const STRING_OR_PATH_START = /(?<=[.=<>~(,[]\s*)"(?:[^"\\]|\\.)*"|((?:^|\sand\s|&&)\s*)(?=\.|\[\d+\])/gi;
 
 /** Returns why no job in any tab can match the query, or null if one can. */
 export function problemOf(query) {
@@ -15,14 +15,21 @@ export function problemOf(query) {
 
 /** Returns the parameters for a list of jobs in that state, or null if none can match. A text also finds ids, which are headers. */
 export function listFilterOf(query, state) {
-  const { terms, conditions, text } = parseQuery(query);
-  const { id, key, parent, outcome } = terms;
-  const filter = withoutEmpty({ id, key, header: parent && `pico-parent=${parent}`, where: conditions, text });
-  const hasOtherOutcome = outcome !== undefined && (state !== "dead" || outcome.toLowerCase() !== "dead");
-  return problemOf(query) !== null || hasOtherOutcome ? null : filter;
+  if (problemOf(query) !== null) return null;
+  const { outcome, ...filter } = keptFilterOf(query);
+  const hasOtherOutcome = outcome !== undefined && (state !== "dead" || outcome !== "dead");
+  return hasOtherOutcome ? null : filter;
 }
 
-/** Like `listFilterOf`, for a search of finished jobs, whose records have the job's body in the member `body`. */
+/** Like `listFilterOf`, for the finished jobs that the queue keeps. */
+export function keptFilterOf(query) {
+  if (problemOf(query) !== null) return null;
+  const { terms, conditions, text } = parseQuery(query);
+  const { id, key, parent, outcome } = terms;
+  return withoutEmpty({ id, key, header: parent && `pico-parent=${parent}`, outcome: outcome?.toLowerCase(), where: conditions, text });
+}
+
+/** Like `listFilterOf`, for a stream of finished jobs, whose records have the job's body in the member `body`. */
 export function finishedFilterOf(query) {
   if (problemOf(query) !== null) return null;
   const { terms, conditions, text } = parseQuery(query);

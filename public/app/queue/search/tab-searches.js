@@ -1,8 +1,9 @@
 /** The searches of all tabs for one query. They outlast a change of tab and a look at a job, so that going back costs no request. */
 import { FinishedScan } from "./finished-scan.js";
 import { JobSearch } from "./job-search.js";
+import { KeptScan } from "./kept-scan.js";
 import { ListScan } from "./list-scan.js";
-import { finishedFilterOf, listFilterOf } from "./query.js";
+import { finishedFilterOf, keptFilterOf, listFilterOf, problemOf } from "./query.js";
 
 /** How far a tab that is not shown is searched, for the count in its label. The steps through finished jobs start small. */
 const PREVIEW_STEPS = { dead: 1, leased: 1, delayed: 1, ready: 1, done: 5 };
@@ -12,6 +13,7 @@ const EMPTY_SCAN = { isDone: true, scanned: 0, total: 0, omissions: [], again: (
 export class TabSearches {
   query;
   stream;
+  hasKeptJobs;
   #name;
   #onChange;
   #visibility;
@@ -19,10 +21,11 @@ export class TabSearches {
   /** Changes whenever the searches are dropped, which ends a preview. */
   #generation = 0;
 
-  /** `stream` has the queue's finished jobs, or is null. */
-  constructor({ name, query, stream, onChange, visibility }) {
+  /** `stream` has the queue's finished jobs, or is null. Without it, the kept jobs are searched. */
+  constructor({ name, query, stream, hasKeptJobs, onChange, visibility }) {
     this.query = query;
     this.stream = stream;
+    this.hasKeptJobs = hasKeptJobs;
     this.#name = name;
     this.#onChange = onChange;
     this.#visibility = visibility;
@@ -30,7 +33,8 @@ export class TabSearches {
 
   /** Whether a tab shows a search, and not the queue's own list. */
   covers(state) {
-    return state === "done" ? this.stream !== null : this.query !== "";
+    if (state !== "done") return this.query !== "";
+    return this.stream !== null || (this.hasKeptJobs && this.query !== "");
   }
 
   /** Returns undefined if the tab has not been searched. */
@@ -65,9 +69,16 @@ export class TabSearches {
   }
 
   #scanOf(state, counts) {
-    const filter = state === "done" ? finishedFilterOf(this.query) : listFilterOf(this.query, state);
-    if (filter === null) return EMPTY_SCAN;
-    if (state === "done") return new FinishedScan({ stream: this.stream, queue: this.#name, filter });
-    return new ListScan({ queue: this.#name, state, filter, total: counts[state] });
+    if (state === "done") return this.#scanOfFinished();
+    const filter = listFilterOf(this.query, state);
+    return filter === null ? EMPTY_SCAN : new ListScan({ queue: this.#name, state, filter, total: counts[state] });
+  }
+
+  #scanOfFinished() {
+    const { query, stream } = this;
+    const queue = this.#name;
+    if (problemOf(query) !== null) return EMPTY_SCAN;
+    if (stream === null) return new KeptScan({ queue, filter: keptFilterOf(query) });
+    return new FinishedScan({ stream, queue, filter: finishedFilterOf(query) });
   }
 }

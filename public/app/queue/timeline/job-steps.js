@@ -12,7 +12,7 @@ const FAILURE_NOTE = "A failed step counts from the last end before it, even if 
 const INCOMPLETE_TEXT = "This timeline may be incomplete. It has only the steps that this page had read before the job ended.";
 
 /**
- * Returns `{ node, show(job) }`. For an unfinished or a kept job, `show` sends a request. A job without steps shows nothing.
+ * Returns `{ node, show(job), facts() }`. For an unfinished or a kept job, `show` sends a request. A job without steps shows nothing.
  * `rerunFrom` gets a dead job, and the name of the step whose button the user has clicked.
  */
 export function makeTimeline(name, rerunFrom, signal) {
@@ -36,6 +36,8 @@ export function makeTimeline(name, rerunFrom, signal) {
   let isReading = false;
   let readError = null;
   let summary = null;
+  /** Whether records have been added while the end of the list was in view. */
+  let hasGrownAtEnd = false;
   /** Stands in for the time of the job's end, if the queue has forgotten that. */
   let lastUnfinishedMs;
 
@@ -50,6 +52,7 @@ export function makeTimeline(name, rerunFrom, signal) {
         next = 0;
         continue;
       }
+      hasGrownAtEnd ||= page.steps.length > 0 && live.isScrolledToEnd;
       live.addRecords(page.steps);
       // A job that has just ended has no records, and its page begins at 0 again.
       next = Math.max(next, page.next);
@@ -82,6 +85,9 @@ export function makeTimeline(name, rerunFrom, signal) {
     setText(note, [list.hasBreaks && BREAK_NOTE, list.hasSteps && STEP_NOTE, list.hasFailure && FAILURE_NOTE].filter(Boolean).join(" "));
     setText(problem, hasFailed ? `The steps cannot be read: ${errorMessage(readError)}` : "");
     node.hidden = list.isEmpty && !hasFailed && !areStepsOmitted;
+    // As in a chat, the latest messages are in view.
+    if (hasGrownAtEnd && live.hasWaitedForMessage) live.scrollToEnd();
+    hasGrownAtEnd = false;
   };
   const show = async (current) => {
     job = current;
@@ -96,7 +102,8 @@ export function makeTimeline(name, rerunFrom, signal) {
     if (job !== current && hasKeptSteps(job)) return show(job);
     render();
   };
-  return { node, show };
+  const facts = () => ({ hasSteps: next > 0, takesMessages: live.hasWaitedForMessage });
+  return { node, show, facts };
 }
 
 /** The steps that the queue lists for a taken job are those of its taker. */

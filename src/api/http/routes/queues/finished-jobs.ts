@@ -19,12 +19,14 @@ import { type FinishedPage, type FinishedSearch, searchKeptJobs } from "./kept-s
 import { filterTermsOf, JOB_FILTERS } from "./list-filters.ts";
 import { FAMILY, jobsOf, OF_QUEUE, queuesOf, REF, respondWithItems } from "./queues.ts";
 
+const OUTCOMES = [...JOB_OUTCOMES, "dead", "lost"] as const;
+
 const FinishedJobDocument = t.Object(
   {
     ref: Ref,
     firstRef: t.Optional(t.String({ description: "Its reference before a redrive first moved it" })),
     id: t.Optional(t.String({ description: "The id that it was sent with, or its SQS `MessageId`" })),
-    outcome: OneOf([...JOB_OUTCOMES, "dead", "lost"], "How it ended. A job that died and was redriven is listed for each ending"),
+    outcome: OneOf(OUTCOMES, "How it ended. A job that died and was redriven is listed for each ending"),
     attempts: Count("The attempts since the send or the last redrive"),
     startedAt: t.Optional(Timestamp("When it was first delivered")),
     endedAt: Timestamp("When it ended"),
@@ -58,6 +60,11 @@ export const searchFinished = routeOf(FAMILY)({
     since: { description: "Only jobs that have ended from this time on, in RFC 3339 or in Unix milliseconds.", schema: t.String() },
     limit: { description: "100 by default.", schema: t.Integer({ minimum: 1, maximum: QUEUE_RECEIVE_MAX }) },
     cursor: { description: "The `next` of the previous page.", schema: t.String() },
+    order: {
+      description: "`newest` lists the latest kept jobs first. The search of a stream ignores it.",
+      schema: OneOf(["oldest", "newest"], "Which kept jobs come first"),
+    },
+    outcome: { description: "Only jobs that have ended in this way.", schema: OneOf(OUTCOMES, "An outcome") },
     ...JOB_FILTERS,
   },
   responses: {
@@ -68,6 +75,7 @@ export const searchFinished = routeOf(FAMILY)({
         {
           messages: t.Array(FinishedJobDocument),
           next: t.Optional(t.String()),
+          scanned: Count("The jobs looked at since the first page. In a shared stream, those of other queues count too"),
           omissions: t.Array(Omission, { description: "Why jobs were skipped, since the first page" }),
           searched: OneOf(["stream", "kept"], "`kept` has only jobs with an id, steps or an output, back to the queue's `keptSinceMs`"),
         },
@@ -75,6 +83,7 @@ export const searchFinished = routeOf(FAMILY)({
       ),
       example: {
         messages: [{ ref: REF, outcome: "succeeded", attempts: 1, endedAt: 1798677349609, seq: 0, timestamp: 1798677349500, body: "7" }],
+        scanned: 1,
         omissions: [],
         searched: "stream",
       },
@@ -83,11 +92,12 @@ export const searchFinished = routeOf(FAMILY)({
   async handle(call) {
     const { queue } = call.params;
     const { grant } = call.exchange;
-    const { since, limit = 100, cursor } = call.query();
+    const { since, order = "oldest", outcome, limit = 100, cursor } = call.query();
     const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
-    const search = { terms: filterTermsOf(call) ?? { header: [], where: [] }, sinceMs, limit, cursor };
-    const respond = ({ jobs, next, omissions }: FinishedPage, searched: "stream" | "kept"): Response =>
-      respondWithItems(call, jobs.map(encodeFinishedJob), { next: next ?? undefined, omissions, searched });
+    const terms = { header: [], where: [], ...filterTermsOf(call), outcome };
+    const search = { terms, sinceMs, order, limit, cursor };
+    const respond = ({ jobs, next, scanned, omissions }: FinishedPage, searched: "stream" | "kept"): Response =>
+      respondWithItems(call, jobs.map(encodeFinishedJob), { next: next ?? undefined, scanned, omissions, searched });
 
     const { source, finishedJobs, keepFinishedMs } = (await queuesOf(call).info(queue)).settings;
     const mayViewStream = finishedJobs && (grant?.allows("view", finishedJobs) ?? true);
@@ -117,7 +127,7 @@ async function searchStream(
   };
   const { matches, progress } = await context.search.find(stream, request, grant?.account, exchange.request.signal);
   const jobs = matches.map(({ record }) => readFinishedJob(record)).filter(filter.isMatch);
-  return { jobs, next: progress.next, omissions: progress.omissions };
+  return { jobs, next: progress.next, scanned: progress.searched, omissions: progress.omissions };
 }
 
 function encodeFinishedJob(job: FinishedJob): string {

@@ -1,7 +1,7 @@
 /** Searches a queue's kept jobs, and gives the matches the form of those in a stream of finished jobs. */
 import { type FetchPage, filterList } from "../../../../services/queues/definitions/filters/filtered-list.ts";
 import { compileJobFilter, type FilteredJob, type JobFilterTerms } from "../../../../services/queues/definitions/filters/job-filter.ts";
-import type { JobService, KeptJob } from "../../../../services/queues/definitions/queue-service.ts";
+import type { JobService, KeptJob, KeptListRequest } from "../../../../services/queues/definitions/queue-service.ts";
 import { firstOriginOf, headerText, parentOf, sentIdOf, wantsOutput } from "../../../../services/queues/definitions/record-headers.ts";
 import type { FinishedJob } from "../../../../services/queues/finished/finished-job.ts";
 import { listOmissions, type Omission } from "../../../../services/search/omissions.ts";
@@ -13,6 +13,7 @@ const BODY_NOT_KEPT = "the body was not kept, because it was a payload or larger
 export interface FinishedSearch {
   readonly terms: JobFilterTerms;
   readonly sinceMs: number | null;
+  readonly order: KeptListRequest["order"];
   readonly limit: number;
   readonly cursor: string | undefined;
 }
@@ -20,6 +21,8 @@ export interface FinishedSearch {
 export interface FinishedPage {
   readonly jobs: readonly FinishedJob[];
   readonly next: string | null;
+  /** The jobs or records that have been tested since the first page. */
+  readonly scanned: number;
   readonly omissions: readonly Omission[];
 }
 
@@ -31,12 +34,12 @@ export async function searchKeptJobs(
   { context, exchange }: Pick<Call<unknown>, "context" | "exchange">,
   queue: string,
   service: JobService,
-  { terms, sinceMs, limit, cursor }: FinishedSearch,
+  { terms, sinceMs, order, limit, cursor }: FinishedSearch,
 ): Promise<FinishedPage> {
   const { signal } = exchange.request;
   const filter = compileJobFilter(terms, context.search.decoderFor(await service.source()));
   const fetchPage: FetchPage<Candidate> = async (position, pageSize) => {
-    const { jobs, next } = await service.listKept({ cursor: position, limit: pageSize, order: "oldest", sinceMs: sinceMs ?? 0 });
+    const { jobs, next } = await service.listKept({ cursor: position, limit: pageSize, order, sinceMs: sinceMs ?? 0 });
     return { messages: jobs.map(toCandidate), next };
   };
   const page = await filterList(context, fetchPage, { filter, cursor: cursor || null, limit, account: exchange.grant?.account, signal });
@@ -46,13 +49,13 @@ export async function searchKeptJobs(
     const resultJson = results.get(kept);
     return { ...toFinishedJob(queue, kept), ...(resultJson === null ? { resultOmitted: true } : { resultJson }) };
   });
-  return { jobs, next: page.next, omissions: listOmissions(page.omissions, { payload: BODY_NOT_KEPT }) };
+  return { jobs, next: page.next, scanned: page.scanned, omissions: listOmissions(page.omissions, { payload: BODY_NOT_KEPT }) };
 }
 
 /** A body that was not kept counts as a payload, so that a filter reports the job as skipped, and not as a mismatch. */
 function toCandidate(kept: KeptJob): Candidate {
-  const { record, segmentId, error = null, bodyOmitted } = kept;
-  return { kept, record: bodyOmitted ? { ...record, isReference: true } : record, segmentId, error };
+  const { record, segmentId, error = null, outcome, bodyOmitted } = kept;
+  return { kept, record: bodyOmitted ? { ...record, isReference: true } : record, segmentId, error, outcome };
 }
 
 function toFinishedJob(queue: string, { origin, takenBy, record, ...ending }: KeptJob): FinishedJob {

@@ -5,6 +5,7 @@ import { unavailable } from "../../../../../src/lib/errors.ts";
 import { COMMAND_VERSION } from "../../../../../src/metadata/commands/features.ts";
 import { KeptJobs } from "../../../../../src/services/queues/finished/kept/kept-jobs.ts";
 import { QueueState } from "../../../../../src/services/queues/state/state.ts";
+import { eventually } from "../../../../support/eventually.ts";
 import { MemoryNode } from "../../../../support/memory-node.ts";
 import { AUTH, issue, ok, ROOT, send } from "../../../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../../../payloads/payload-cluster.ts";
@@ -121,6 +122,22 @@ describe("the result of a kept job", () => {
     }
     expect(await search()).toMatchObject([{ resultOmitted: true }]);
   }, 60_000);
+});
+
+test.each([
+  ["kept jobs", {}, ["c", "a"]],
+  ["a stream", { finishedJobs: "/ends" }, ["a", "c"]],
+])("a search of %s takes an outcome and a list of values", async (_source, settings, ids) => {
+  await using node = await MemoryNode.start();
+  const queue = new PicoClient({ url: node.pico }).queue("jobs");
+  await queue.create(settings);
+  for (const id of ["a", "b", "c"]) await queue.job(await queue.send({ id }, { id })).cancel();
+  await queue.send({ id: "d" }, { id: "d" });
+  await queue.work(() => {}, { untilEmpty: true });
+  const query = new URLSearchParams({ order: "newest", outcome: "cancelled", where: '.id in (a, "c", d)' });
+  const search = async () => (await fetch(`${node.pico}/_sys/queues/jobs/finished?${query}`)).json();
+  await eventually("all jobs are searched", async () => (await search()).scanned === 4);
+  expect((await search()).messages.map(({ id }) => id)).toEqual(ids);
 });
 
 test("a kept message leads to the steps and the result of its taker, after the queue has forgotten that link", async () => {
