@@ -128,7 +128,7 @@ describeInBrowser("runs", () => {
       for (const [query, reason] of Object.entries({ ".id = a or b": 'has no "or"', ".n > 10 and .n < 5": "no value is within" })) {
         await search(page, query);
         await page.getByRole("alert").getByText(reason).waitFor();
-        expect(await page.locator(".job-search-bar").isVisible()).toBe(false);
+        expect(await page.getByText("0 matching").isVisible()).toBe(false);
       }
     },
     TEST_MS_MAX,
