@@ -205,7 +205,7 @@ describeInBrowser("the pages of streams", () => {
     await page.getByLabel("Since").fill("2020-01-02T00:00");
     await page.getByLabel("Until").fill("2020-01-01T00:00");
     await press("Search");
-    await page.getByRole("alert").getByText("is not before Until").waitFor();
+    await page.getByRole("alert").getByText("is after Until").waitFor();
 
     const [{ timestamp }] = await call("GET", "/searched");
     const [since, until] = [timestamp, timestamp + 1].map((ms) => new Date(ms).toISOString());
