@@ -2,38 +2,35 @@
 import { element, renderWhenChanged } from "../dom.js";
 import { formatBytes, formatCompact, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
-import { groupHref, queueHref, streamHref } from "../routes.js";
-
-/** These begin the names of the hidden streams that hold the state of a group and of a queue. */
-const GROUP_PREFIX = "group ";
-const QUEUE_PREFIX = "queue ";
+import { streamHref } from "../routes.js";
 
 export function makeBusiestStreams() {
   const body = element("tbody");
   const panel = tablePanel("Busiest streams", ["Stream", "Node", "Records/s", "Bytes/s"], body, "busiest-table");
-  const show = ({ cluster }) => {
-    if (cluster === null) return;
-    const streams = cluster.busiestStreams;
+  const show = (feed) => {
+    if (feed.cluster === null) return;
+    const streams = feed.cluster.busiestStreams;
     renderWhenChanged(body, streams, () => streams.map(streamRow));
-    panel.showEmpty(streams.length === 0 ? "No appends in the last 10 s." : null);
+    panel.showEmpty(streams.length === 0 ? emptyText(feed) : null);
   };
   return { node: panel.node, show };
 }
 
-/** A client's stream begins with a slash. Of the hidden ones, only a group's and a queue's have a page. */
-export function hrefOf(name) {
-  if (name.startsWith(GROUP_PREFIX)) return groupHref(name.slice(GROUP_PREFIX.length));
-  if (name.startsWith(QUEUE_PREFIX)) return queueHref(name.slice(QUEUE_PREFIX.length));
-  return name.startsWith("/") ? streamHref(name) : null;
+/** A node reports only its busiest streams, which may all be hidden ones. */
+function emptyText({ nodes, isConfined }) {
+  if (isConfined) return "None of your streams is among the busiest of the last 10 s.";
+  if (nodes === null) return "No stream was reported as busy in the last 10 s.";
+  const rates = nodes.filter(({ state }) => state === "live").map(({ appendRecordsPerSec }) => appendRecordsPerSec);
+  if (rates.length === 0 || rates.includes(null)) return "None known: a node has not reported its appends.";
+  return rates.some((rate) => rate > 0) ? "No stream stands out in the last 10 s." : "No appends in the last 10 s.";
 }
 
 function streamRow({ name, topic, nodeId, appendRecordsPerSec, appendBytesPerSec }) {
-  const href = hrefOf(topic?.name ?? name);
   const numbers = [String(nodeId ?? NO_VALUE), formatCompact(appendRecordsPerSec), formatBytes(appendBytesPerSec)];
   return element(
     "tr",
     {},
-    element("th", { scope: "row", class: "mono" }, href === null ? name : element("a", { href }, name)),
+    element("th", { scope: "row", class: "mono" }, element("a", { href: streamHref(topic?.name ?? name) }, name)),
     numbers.map((text) => element("td", { class: "number" }, text)),
   );
 }

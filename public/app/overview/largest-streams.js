@@ -3,11 +3,15 @@ import { element, setText } from "../dom.js";
 import { formatBytes, formatClock, formatCount, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { errorMessage, sendForJson } from "../requests.js";
-import { hrefOf } from "./busiest-streams.js";
+import { groupHref, queueHref, streamHref } from "../routes.js";
 
 /** Longer than the node takes before it responds with what it has. */
 const TIMEOUT_MS = 60_000;
 const TAGS = { topic: "topic", internal: "internal", deleted: "deleted, kept for its forks", files: "exported files without a stream" };
+
+/** These begin the names of the hidden streams that hold the state of a group and of a queue. */
+const GROUP_PREFIX = "group ";
+const QUEUE_PREFIX = "queue ";
 
 export function makeLargestStreams(signal) {
   const body = element("tbody");
@@ -36,6 +40,13 @@ export function makeLargestStreams(signal) {
 function summaryOf({ items, count, totalBytes, complete }) {
   const total = `About ${formatBytes(totalBytes)} in total at ${formatClock(Date.now())}; ${items.length} of ${formatCount(count)} listed.`;
   return complete ? total : `${total} The store failed or took too long, so sizes may be too low.`;
+}
+
+/** A client's stream begins with a slash. Of the hidden ones, only a group's and a queue's have a page. */
+function hrefOf(name) {
+  if (name.startsWith(GROUP_PREFIX)) return groupHref(name.slice(GROUP_PREFIX.length));
+  if (name.startsWith(QUEUE_PREFIX)) return queueHref(name.slice(QUEUE_PREFIX.length));
+  return name.startsWith("/") ? streamHref(name) : null;
 }
 
 function row({ name, kind, resultsOf, bytes, recordBytes, payloadBytes, fileBytes }) {

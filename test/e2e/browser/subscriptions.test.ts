@@ -11,7 +11,6 @@ describeInBrowser("subscriptions", () => {
       await using webhook = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response("ok") });
       const send = (method: string, path: string, body?: object) =>
         fetch(dashboard.durableStreamsUrl + path, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
-      // A stream is among the busiest for only ten seconds, so the page is loaded first.
       const page = await dashboard.open("");
       await page.getByText("This node is ready").waitFor();
       const path = `/__ds/subscriptions/${encodeURIComponent(HOSTILE)}`;
@@ -20,9 +19,6 @@ describeInBrowser("subscriptions", () => {
       );
       await send("PUT", "/events", { n: 1 });
 
-      const row = page.getByRole("region", { name: "Busiest streams" }).getByRole("row").filter({ hasText: "subscription /__ds/" });
-      await row.waitFor();
-      expect(await row.getByRole("link").count()).toBe(0);
       const alert = page.getByRole("alert").filter({ hasText: `The subscription "${HOSTILE}" is failing` });
       await alert.getByText("without an ack that moved a cursor").waitFor();
       await page.getByText("1, 1 failing").waitFor();
@@ -48,7 +44,6 @@ describeInBrowser("subscriptions", () => {
 
       const page = await dashboard.open("#/subscriptions");
       const nextLinkCount = async () => (await (await page.waitForResponse(/subscriptions\/indexer/)).json()).streams.length;
-      expect(await nextLinkCount()).toBe(1);
       await page.locator('[data-cell="links"]', { hasText: "600" }).waitFor();
       await page.getByRole("link", { name: "indexer" }).click();
       await page.getByText("and 100 more streams").waitFor();

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/io/sql/sqlite/limits.ts";
 import { decodeLoad, encodeLoad, REPORTED_CONTACTS_MAX } from "../../../src/metadata/membership/heartbeat-payload.ts";
+import { withoutHidden } from "../../../src/metadata/membership/heartbeat-traffic.ts";
 
 const LOAD = { isServing: true, takesStreams: true, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
 const DECODED = {
@@ -20,6 +21,12 @@ test("the report is one more member of the payload, beside those that earlier ve
   const text = `{${EARLIER_MEMBERS},"traffic":{"total":[12.5,800],"streams":[[4,10,640]]}}`;
   expect(encodeLoad({ ...LOAD, traffic }, null)).toBe(text);
   expect(decodeLoad(text)).toEqual({ ...DECODED, traffic, state: null });
+});
+
+test("the share of hidden streams reaches the peers, which can leave it out", () => {
+  const traffic = { recordsPerSec: 0.3, bytesPerSec: 800, hidden: { recordsPerSec: 0.1, bytesPerSec: 500 }, streams: [] };
+  expect(decodeLoad(encodeLoad({ ...LOAD, traffic }, null))).toMatchObject({ traffic });
+  expect(withoutHidden(traffic)).toEqual({ recordsPerSec: 0.2, bytesPerSec: 300 });
 });
 
 test("a payload without a report means unknown traffic", () => {

@@ -122,7 +122,7 @@ const KAFKA: readonly MetricDefinition[] = [
 
 const STREAMS: readonly MetricDefinition[] = [
   histogram("pico_append_duration_seconds", "Time from accepting an append until it is durable", ({ streams }) => streams.appends),
-  counter("pico_appended_records_total", "Records appended", ({ streams }) => streams.appendRecords),
+  counter("pico_appended_records_total", "Records appended, without those of hidden streams", ({ streams }) => streams.appendRecords),
   counter("pico_appended_bytes_total", "Key, body and header bytes of records appended", ({ streams }) => streams.appendBytes),
   histogram("pico_read_duration_seconds", "Time to read a page of records", ({ streams }) => streams.reads),
   counter("pico_read_records_total", "Records in pages built for readers", ({ streams }) => streams.readRecords),

@@ -1,8 +1,8 @@
-/** Lists the cluster's busiest streams for the admin API, from the nodes' traffic reports. */
+/** Lists the cluster's busiest streams for the admin API, from the nodes' traffic reports. It leaves out hidden streams. */
 import type { Static } from "@sinclair/typebox";
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { type AppendRates, type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
-import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { BUSIEST_STREAMS_MAX, type BusyStreamResponse } from "../schemas/traffic.ts";
 import { topicOf } from "./topic-segments.ts";
@@ -24,7 +24,7 @@ export function describeBusiestStreams(
   const busiest: Static<typeof BusyStreamResponse>[] = [];
   for (const [streamId, rates] of [...sums].sort(([, left], [, right]) => weightOf(right) - weightOf(left))) {
     const entry = view.streamById(streamId);
-    if (entry === null || entry.isDeleted || weightOf(rates) === 0 || !isVisible(entry)) continue;
+    if (entry === null || entry.isDeleted || isHiddenStream(entry) || weightOf(rates) === 0 || !isVisible(entry)) continue;
     busiest.push({
       name: entry.name,
       streamId,

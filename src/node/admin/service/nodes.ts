@@ -5,7 +5,7 @@ import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { KafkaAddress } from "../../../metadata/membership/heartbeat-payload.ts";
-import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
+import { type TrafficReport, withoutHidden } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { NodeEntry, RegistrationEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { isAutomaticNodeId } from "../../config/node-id.ts";
@@ -20,7 +20,7 @@ export interface NodeStatus {
   readonly appliedIndex: number | null;
   readonly openStreams: number | null;
   readonly backlogBytes: number | null;
-  readonly traffic: AppendRates | null;
+  readonly traffic: TrafficReport | null;
   readonly kafka: KafkaAddress | null;
   readonly zone: string | null;
   readonly unreachableFrom: readonly number[];
@@ -130,6 +130,7 @@ function describe(
   const registration = view.currentRegistration(nodeId);
   const addresses = registration?.addresses;
   const status = registration?.state === "live" ? statusOf(registration.name) : UNKNOWN_STATUS;
+  const rates = status.traffic === null ? null : withoutHidden(status.traffic);
   return {
     nodeId,
     nodeEpoch: lastEpoch,
@@ -145,8 +146,8 @@ function describe(
     openStreams: status.openStreams,
     backlogBytes: status.backlogBytes,
     recoveringNode: status.recovering?.nodeId ?? null,
-    appendRecordsPerSec: status.traffic?.recordsPerSec ?? null,
-    appendBytesPerSec: status.traffic?.bytesPerSec ?? null,
+    appendRecordsPerSec: rates?.recordsPerSec ?? null,
+    appendBytesPerSec: rates?.bytesPerSec ?? null,
     kafkaAddress: status.kafka === null ? null : formatListenAddress(status.kafka),
     zone: status.zone,
     unreachableFrom: [...status.unreachableFrom],

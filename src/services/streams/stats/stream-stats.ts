@@ -4,6 +4,7 @@
  */
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import { DurationHistogram } from "../../../lib/telemetry/duration-histogram.ts";
+import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entries.ts";
 import type { ReadPage } from "../stream-service.ts";
 import { TrafficMeter } from "./traffic-meter.ts";
 
@@ -14,7 +15,10 @@ export interface RecordsSize {
   readonly bytes: number;
 }
 
-/** Totals since the node started. A create's first records count as appended records, but not as an append. */
+/**
+ * Totals since the node started. A create's first records count as appended records, but not as an append. The records and bytes leave
+ * out hidden streams, in which a retried webhook or a renewed lease would look like a client's traffic.
+ */
 export class StreamStats {
   /** Appends that wrote something. */
   appendCount = 0;
@@ -34,18 +38,23 @@ export class StreamStats {
     this.appendBytes += bytes;
   }
 
-  countAppend(name: string, size: RecordsSize, durationMs: number): void {
+  countAppend(entry: StreamEntry, size: RecordsSize, durationMs: number): void {
     this.appendCount += 1;
-    this.countRecords(size);
-    this.traffic.count(name, size.count, size.bytes);
+    if (isHiddenStream(entry)) {
+      this.traffic.countHidden(entry.name, size.count, size.bytes);
+    } else {
+      this.countRecords(size);
+      this.traffic.count(entry.name, size.count, size.bytes);
+    }
     this.appends.record(durationMs);
   }
 
-  countRead(page: ReadPage, durationMs: number): void {
+  countRead(page: ReadPage, durationMs: number, isHidden: boolean): void {
     this.readCount += 1;
+    this.reads.record(durationMs);
+    if (isHidden) return;
     this.readRecords += page.recordCount;
     this.readBytes += page.sizeBytes;
-    this.reads.record(durationMs);
   }
 }
 

@@ -29,6 +29,7 @@ interface Interval {
   readonly startMs: number;
   readonly endMs: number;
   readonly total: Counts;
+  readonly hidden: Counts;
   readonly byStreamId: ReadonlyMap<number, Counts>;
 }
 
@@ -36,6 +37,7 @@ export class TrafficMeter {
   /** Gets each stream's counts at the end of an interval, also those that no report lists. */
   onCounted: ((name: string, counts: Counts) => void) | null = null;
   #total: Counts = { records: 0, bytes: 0 };
+  #hidden: Counts = { records: 0, bytes: 0 };
   #byName = new Map<string, Counts>();
   /** When the open interval started. Null before the first report. */
   #startMs: number | null = null;
@@ -60,6 +62,13 @@ export class TrafficMeter {
     this.#byName.set(name, { records, bytes });
   }
 
+  /** Like `count`, for a hidden stream. Its appends load the node like any others, but are no client's. */
+  countHidden(name: string, records: number, bytes: number): void {
+    this.#hidden.records += records;
+    this.#hidden.bytes += bytes;
+    this.count(name, records, bytes);
+  }
+
   /**
    * Returns the rates over the window that ends at the monotonic time `nowMs`, or at most half a second earlier. The meter has no
    * timer, so this must be called regularly. `streamIdOf` returns null for a stream that no longer exists.
@@ -76,9 +85,10 @@ export class TrafficMeter {
     }
     const windowStartMs = nowMs - TRAFFIC_WINDOW_MS;
     this.#intervals = this.#intervals.filter(({ endMs }) => endMs > windowStartMs);
-    this.#intervals.push({ startMs: this.#startMs, endMs: nowMs, total: this.#total, byStreamId });
+    this.#intervals.push({ startMs: this.#startMs, endMs: nowMs, total: this.#total, hidden: this.#hidden, byStreamId });
     this.#startMs = nowMs;
     this.#total = { records: 0, bytes: 0 };
+    this.#hidden = { records: 0, bytes: 0 };
     this.#byName = new Map();
     this.#report = summarize(this.#intervals, windowStartMs);
     return this.#report;
@@ -87,11 +97,13 @@ export class TrafficMeter {
 
 function summarize(intervals: readonly Interval[], windowStartMs: number): TrafficReport {
   const total: Counts = { records: 0, bytes: 0 };
+  const hidden: Counts = { records: 0, bytes: 0 };
   const sums = new Map<number, Counts>();
   for (const interval of intervals) {
     // The oldest interval may lie partly before the window.
     const fraction = Math.min(1, (interval.endMs - windowStartMs) / (interval.endMs - interval.startMs));
     addTo(total, interval.total, fraction);
+    addTo(hidden, interval.hidden, fraction);
     for (const [streamId, counts] of interval.byStreamId) {
       const sum = sums.get(streamId) ?? { records: 0, bytes: 0 };
       sums.set(streamId, addTo(sum, counts, fraction));
@@ -99,7 +111,8 @@ function summarize(intervals: readonly Interval[], windowStartMs: number): Traff
   }
   keepBusiest(sums, TRAFFIC_STREAMS_MAX);
   const busiest = [...sums].sort(([, left], [, right]) => weigh(right) - weigh(left));
-  return { ...toRates(total), streams: busiest.map(([streamId, counts]) => ({ streamId, ...toRates(counts) })) };
+  const streams = busiest.map(([streamId, counts]) => ({ streamId, ...toRates(counts) }));
+  return { ...toRates(total), ...(hidden.records > 0 && { hidden: toRates(hidden) }), streams };
 }
 
 function addTo(sum: Counts, { records, bytes }: Counts, fraction: number): Counts {
