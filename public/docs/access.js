@@ -4,7 +4,6 @@ import { maySee } from "../app/auth/navigation.js";
 import { permissions, REQUESTS } from "../app/auth/permissions.js";
 import { withFullScope } from "../app/auth/scope.js";
 import { session } from "../app/auth/session.js";
-import { showToast } from "../app/dialogs.js";
 import { sendForJson } from "../app/requests.js";
 
 /** The token of the session that the explorer was given. A user may authorize with another instead, which is then sent as it is. */
@@ -26,13 +25,18 @@ export function authorize(explorer) {
   if (givenToken !== null) explorer.preauthorizeApiKey("token", givenToken);
 }
 
+/** Returns the token that the user has entered in the explorer in place of the session's, or null. */
+export function enteredToken(explorer) {
+  const token = explorer?.authSelectors.authorized()?.getIn(["token", "value"]) ?? null;
+  return token === givenToken ? null : token;
+}
+
 /** Replaces the token that the explorer was given by the session's current one. */
 export async function withCurrentToken(request) {
   if (givenToken === null || request.headers.Authorization !== `Bearer ${givenToken}`) return request;
   // This renews a token that has expired, and ends the session if it cannot.
   if (session.token !== null) await Promise.allSettled([sendForJson("/admin/identity")]);
-  if (session.token === null) showToast(`You were logged out: ${session.rejection}. Open Overview to log in again.`);
-  else request.headers.Authorization = `Bearer ${session.token}`;
+  if (session.token !== null) request.headers.Authorization = `Bearer ${session.token}`;
   return request;
 }
 

@@ -7,12 +7,15 @@ import { wireLogOut } from "../app/auth/signed-in.js";
 import "../app/pages/append-drafts.js";
 import "../app/queue/panel/resent-jobs.js";
 import { wireThemeToggle } from "../app/theme.js";
-import { authorize, followPermissions, loadPermissions, withCurrentToken } from "./access.js";
+import { authorize, enteredToken, followPermissions, loadPermissions, withCurrentToken } from "./access.js";
 import { compareOperations, compareSections, currentLinkOf, showSendingFirst } from "./reading-order.js";
 import { offerTextBodies } from "./text-bodies.js";
+import { tokenNotice, watchTokens } from "./token-watch.js";
 
 const { SwaggerUIBundle } = window;
 const root = document.documentElement;
+/** Null while a new one is being prepared. */
+let shownExplorer = null;
 
 wireThemeToggle(document.getElementById("theme-toggle"), showTheme);
 showTheme();
@@ -20,14 +23,19 @@ if (location.hash !== "") history.replaceState(null, "", currentLinkOf(location.
 
 wireSignIn();
 wireLogOut(document.getElementById("log-out"));
-// A new explorer shows none of the responses that the token has seen.
-session.addEventListener("logout", () => queueMicrotask(showExplorer));
+session.addEventListener("change", () => {
+  // If the session has ended while its permissions were loading, the explorer that is being prepared shows that.
+  if (shownExplorer !== null) void showExplorer();
+});
+watchTokens(() => enteredToken(shownExplorer), showExplorer);
 void showExplorer();
 
-async function showExplorer() {
+/** A new explorer shows none of the responses that the last token has seen. `rejection` is why the node has rejected an entered token. */
+async function showExplorer(rejection = null) {
+  shownExplorer = null;
   await loadPermissions();
   const domNode = document.createElement("div");
-  document.getElementById("explorer").replaceChildren(domNode);
+  document.getElementById("explorer").replaceChildren(tokenNotice(rejection ?? session.rejection), domNode);
   const explorer = SwaggerUIBundle({
     url: "/openapi.json",
     domNode,
@@ -54,6 +62,7 @@ async function showExplorer() {
     ],
     onComplete: () => authorize(explorer),
   });
+  shownExplorer = explorer;
 }
 
 // Paths with their own `servers` belong to other listeners, which the Content-Security-Policy blocks.
