@@ -3,7 +3,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { toTextMatchers } from "../../src/domain/auth/matcher.ts";
-import { ROLES, scopeOfRole } from "../../src/domain/auth/roles.ts";
+import { ROLES } from "../../src/domain/auth/roles.ts";
 import { AUDIENCES, OPERATION_GROUPS, ROOT_SCOPE } from "../../src/domain/auth/scope.ts";
 
 const { ABILITIES, AUDIENCE_LABELS, describeAbilities, parseMatchers, parseTextMatchers, ...dashboard } = await import(
@@ -43,7 +43,4 @@ test("an operation is listed unless its group is", () => {
 test("the form's roles are the server's", async () => {
   const form = await import(join(import.meta.dir, "../../public/app/auth/roles.js"));
   expect(Object.keys(form.ROLES)).toEqual([...ROLES]);
-  for (const role of ROLES) {
-    for (const isNarrowed of [false, true]) expect(form.scopeOfRole(role, { isNarrowed })).toEqual(scopeOfRole(role, { isNarrowed }));
-  }
 });

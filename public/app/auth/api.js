@@ -27,14 +27,14 @@ export async function listTokens(signal) {
   return (await sendForJson("/admin/tokens", { signal })).value.tokens.map(withFullScope);
 }
 
-/** Returns `{ id, scope, limits?, streamRights }`, or rejects as `issueToken` would. It issues nothing. */
-export async function previewToken(id, scope) {
-  return withFullScope((await sendForJson("/admin/token-preview", post({ id, scope }))).value);
+/** Takes `{ id, scope, role? }`. Returns `{ id, scope, role?, limits?, streamRights }`, or rejects as `issueToken` would. It issues nothing. */
+export async function previewToken(request) {
+  return withFullScope((await sendForJson("/admin/token-preview", post(request))).value);
 }
 
 /** Returns `{ id, token }`. */
-export async function issueToken(id, scope) {
-  return (await sendForJson("/admin/tokens", post({ id, scope }))).value;
+export async function issueToken(request) {
+  return (await sendForJson("/admin/tokens", post(request))).value;
 }
 
 export async function revokeToken(id) {

@@ -1,10 +1,11 @@
 /** The part of the form that gives some of a new token's streams operations of their own. */
 import { element, field, withDraftKey } from "../dom.js";
 import { checkbox, checkboxGroup, chosen } from "./checkboxes.js";
-import { allows, parseMatchers, STREAM_OPERATIONS } from "./scope.js";
+import { permissions } from "./permissions.js";
+import { parseMatchers, STREAM_OPERATIONS } from "./scope.js";
 
-/** `own` is the scope of the user's token, and `attributes` are those of a text field. `read` throws if an entry is incomplete. */
-export function makeFurtherStreams(own, attributes) {
+/** `attributes` are those of a text field. `read` throws if an entry is incomplete. */
+export function makeFurtherStreams(attributes) {
   const entries = new Set();
   // A reopened form has no entries, and gets them back in their order. So an entry's number must not count those that were removed.
   const numberEntries = () => {
@@ -15,7 +16,7 @@ export function makeFurtherStreams(own, attributes) {
   };
   const add = () => {
     const names = element("textarea", { rows: 2, placeholder: "/events/*", ...attributes });
-    const operations = STREAM_OPERATIONS.map((operation) => checkbox(operation, operation, allows(own, operation)));
+    const operations = STREAM_OPERATIONS.map((operation) => checkbox(operation, operation, permissions.mayPassOn("ops", operation)));
     const entry = { names, operations };
     const remove = () => {
       entries.delete(entry);

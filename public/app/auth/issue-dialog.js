@@ -7,16 +7,14 @@ import { issueToken, previewToken } from "./api.js";
 import { checkbox, checkboxGroup, chosen } from "./checkboxes.js";
 import { makeFurtherStreams } from "./further-streams.js";
 import { makeLimitFields } from "./limits.js";
+import { permissions } from "./permissions.js";
 import { openReviewDialog } from "./review-dialog.js";
-import { isNarrowed, ROLES, scopeOfRole } from "./roles.js";
+import { ROLES } from "./roles.js";
 import {
   ABILITIES,
   AUDIENCE_LABELS,
-  allows,
   formatMatcher,
   formatNames,
-  hasAbility,
-  mayPassOn,
   parseMatchers,
   parseTextMatchers,
   toTextMatchers,
@@ -39,16 +37,17 @@ export function openIssueDialog(own, onIssued) {
   const streams = element("textarea", { rows: 2, placeholder: "/chat/*", ...PLAIN_TEXT });
   const tokens = element("textarea", { rows: 2, placeholder: "chat/*", ...PLAIN_TEXT });
   const consumerGroups = element("textarea", { rows: 2, placeholder: "billing", ...PLAIN_TEXT });
-  const furtherStreams = makeFurtherStreams(own, PLAIN_TEXT);
+  const furtherStreams = makeFurtherStreams(PLAIN_TEXT);
+  const isOffered = (operation) => permissions.mayPassOn("ops", operation);
   const abilities = ABILITIES.map((ability, at) =>
-    checkbox(ability, ability.label, mayPassOn(own, ability), at === 0, ability.ops.join(", ")),
+    checkbox(ability, ability.label, permissions.mayPassOn("groups", `${ability.group}.${ability.kind}`), at === 0, ability.ops.join(", ")),
   );
-  const mayView = VIEW_OPERATIONS.every((operation) => allows(own, operation));
+  const mayView = VIEW_OPERATIONS.every(isOffered);
   const view = checkbox(VIEW_OPERATIONS, "Only view streams", mayView, false, "cannot receive, settle or commit");
   // Reading includes viewing, so a token with both would be wider than it looks.
   view.input.addEventListener("input", () => (abilities[0].input.checked = false));
   abilities[0].input.addEventListener("input", () => (view.input.checked = false));
-  const operations = ABILITIES.flatMap(({ ops }) => ops).map((operation) => checkbox(operation, operation, allows(own, operation)));
+  const operations = ABILITIES.flatMap(({ ops }) => ops).map((operation) => checkbox(operation, operation, isOffered(operation)));
   const audiences = Object.entries(AUDIENCE_LABELS).map(([audience, label]) =>
     checkbox(audience, label, own.audiences.includes(audience), audience === "pico" || audience === "durable_streams"),
   );
@@ -61,7 +60,7 @@ export function openIssueDialog(own, onIssued) {
     (group === "stream" && view.input.checked) ||
     chosen(abilities).some((ability) => ability.group === group) ||
     ABILITIES.some((ability) => ability.group === group && ability.ops.some((operation) => chosen(operations).includes(operation)));
-  const role = roleSelect(own);
+  const role = roleSelect();
   const roleField = field("Role", role, NO_ROLE_HINT);
   const permissionsGroup = checkboxGroup("Permissions", [...abilities, view]);
   const audiencesGroup = checkboxGroup("Accepted by", audiences);
@@ -100,7 +99,7 @@ export function openIssueDialog(own, onIssued) {
   const readRole = () => {
     const named = parseMatchers(streams.value, "/");
     const covered = named.length === 0 ? own.streams.map(({ ops: _, ...matcher }) => matcher) : named;
-    return { ...scopeOfRole(role.value, { isNarrowed: isNarrowed(covered) }), streams: covered, audiences: own.audiences };
+    return { streams: covered, audiences: own.audiences };
   };
   const readOwnChoices = () => {
     const groups = {};
@@ -126,9 +125,10 @@ export function openIssueDialog(own, onIssued) {
     const groups = parseMatchers(consumerGroups.value);
     const rights = role.value === "" ? readOwnChoices() : readRole();
     const scope = { ...rights, ...(groups.length > 0 && { consumerGroups: groups }), expiresAtMs, limits: limits.read() };
-    const preview = await previewToken(id.value.trim(), scope);
+    const request = { id: id.value.trim(), scope, ...(role.value !== "" && { role: role.value }) };
+    const preview = await previewToken(request);
     const issue = async () => {
-      onIssued(await issueToken(preview.id, scope));
+      onIssued(await issueToken(request));
       dialog.close();
     };
     // The user may have dismissed the form while the node was reading it.
@@ -139,17 +139,14 @@ export function openIssueDialog(own, onIssued) {
   const dialog = openDialog({ title: "Issue a token", content, submitLabel: "Review", isReady: () => id.value.trim() !== "", submit });
 }
 
-function roleSelect(own) {
-  const isWithinOwn = (role) => {
-    const { groups, ops } = scopeOfRole(role, { isNarrowed: isNarrowed(own.streams) });
-    const abilities = ABILITIES.filter((ability) => hasAbility({ groups }, ability));
-    return abilities.every((ability) => mayPassOn(own, ability)) && ops.every((operation) => allows(own, operation));
-  };
+function roleSelect() {
   return element(
     "select",
     {},
     element("option", { value: "" }, "None"),
-    Object.entries(ROLES).map(([role, { label }]) => element("option", { value: role, disabled: !isWithinOwn(role) }, label)),
+    Object.entries(ROLES).map(([role, { label }]) =>
+      element("option", { value: role, disabled: !permissions.mayPassOn("roles", role) }, label),
+    ),
   );
 }
 

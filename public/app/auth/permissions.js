@@ -67,6 +67,10 @@ class Permissions {
   isLimited = false;
   /** Each of the token's streams, with the operations on it. */
   streamRights = [];
+  /** The token's role, or null. */
+  role = null;
+  /** `{ ops, groups, roles }`, or null if the node has not listed them. */
+  #issuable = null;
   /** The requests that are refused whatever they name, or null until the node has listed them. */
   #everywhere = null;
   /** `{ kind, name, refusals }` for the page's subject, or null. */
@@ -77,10 +81,17 @@ class Permissions {
   }
 
   /** Takes the response from `/admin/identity`. */
-  learn({ refusals = {}, streamRights = [], isLimited = false }) {
+  learn({ refusals = {}, streamRights = [], isLimited = false, role = null, issuable = null }) {
     this.#everywhere = new Refusals(refusals);
     this.streamRights = streamRights;
     this.isLimited = isLimited;
+    this.role = role;
+    this.#issuable = issuable;
+  }
+
+  /** Whether the token may issue one that has this among its `ops`, `groups` or `roles`. */
+  mayPassOn(kind, name) {
+    return this.#issuable?.[kind].includes(name) ?? true;
   }
 
   /** Takes the refusals from `/admin/refusals`. */
@@ -100,6 +111,8 @@ class Permissions {
     this.generation += 1;
     this.isLimited = false;
     this.streamRights = [];
+    this.role = null;
+    this.#issuable = null;
     this.#everywhere = null;
     this.#subject = null;
   }

@@ -6,9 +6,9 @@ import { rightsTable, scopeFacts } from "./rights-table.js";
 import { AUDIENCE_LABELS } from "./scope.js";
 
 /** The first argument is the result of `previewToken`. */
-export function openReviewDialog({ id, scope, limits, streamRights }, issue) {
+export function openReviewDialog({ id, scope, role, limits, streamRights }, issue) {
   const audiences = scope.audiences.map((audience) => AUDIENCE_LABELS[audience] ?? audience).join(", ");
-  const facts = [["Id", id], ...scopeFacts(scope, limits), ["Accepted by", audiences]].filter(([, value]) => value !== null);
+  const facts = [["Id", id], ...scopeFacts({ scope, role, limits }), ["Accepted by", audiences]].filter(([, value]) => value !== null);
   const content = element("div", {}, rightsTable(streamRights), definitionList(facts));
   openDialog({ title: "Issue this token?", content, submitLabel: "Issue", cancelLabel: "Go back", submit: issue });
 }

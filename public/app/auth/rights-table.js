@@ -26,9 +26,9 @@ export function rightsTable(streamRights) {
 }
 
 /** Returns the terms and values of everything else in a scope. A value is null if there is nothing to say. */
-export function scopeFacts(scope, limits) {
+export function scopeFacts({ scope, role, limits }) {
   return [
-    ["Role", roleLabelOf(scope)],
+    ["Role", roleLabelOf(role)],
     ["Permissions", describeAbilities(scope).join(", ")],
     ["Streams", scope.streams.length === 0 ? "none named" : null],
     ["Stream names", scope.autoPrefixStreams ? "relative to the prefix" : null],

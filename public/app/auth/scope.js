@@ -18,21 +18,8 @@ export const STREAM_OPERATIONS = ["view", ...ABILITIES.filter(({ group }) => gro
 
 export const AUDIENCE_LABELS = { pico: "Pico", durable_streams: "Durable Streams", kafka: "Kafka", admin: "Admin and dashboard" };
 
-export function hasAbility({ groups }, { group, kind }) {
+function hasAbility({ groups }, { group, kind }) {
   return groups[group]?.[kind] === true;
-}
-
-/** Whether the scope allows the operation on anything. */
-export function allows(scope, operation) {
-  if (scope.streams.some(({ ops }) => ops?.includes(operation))) return true;
-  if (operation === "view" && allows(scope, "read")) return true;
-  return scope.ops.includes(operation) || ABILITIES.some((ability) => ability.ops.includes(operation) && hasAbility(scope, ability));
-}
-
-/** Whether a token with this scope may issue one with the ability. The operations of a stream's own have no flags. */
-export function mayPassOn(scope, ability) {
-  const isByOperations = ability.group === "stream" && scope.streams.some(({ ops }) => ops !== undefined);
-  return isByOperations ? ability.ops.every((operation) => allows(scope, operation)) : hasAbility(scope, ability);
 }
 
 export function describeAbilities(scope) {

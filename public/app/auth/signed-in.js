@@ -32,7 +32,7 @@ export function wireLogOut(button) {
 }
 
 function openIdentityDialog({ id, subject = null, user = null, scope, limits }) {
-  const rows = [["User", user], ["Subject", subject], ["Token", id], ...scopeFacts(scope, limits)];
+  const rows = [["User", user], ["Subject", subject], ["Token", id], ...scopeFacts({ scope, role: permissions.role, limits })];
   const content = element("div", {}, definitionList(rows.filter(([, value]) => value !== null)), rightsTable(permissions.streamRights));
   openDialog({ title: "Your token", content, submitLabel: "Close", hasCancel: false, submit: () => {} });
 }

@@ -1,16 +1,17 @@
 /** The Tokens page: lists tokens with their limits and usage, and issues and revokes them. */
 
-import { confirmByName, showToast } from "../dialogs.js";
+import { showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatInstant, formatNumberOf } from "../format.js";
 import { makeCommandBox } from "../pages/command-box.js";
 import { makeListLoader } from "../pages/list-loader.js";
 import { makeNameSearch } from "../pages/name-search.js";
-import { listTokens, revokeToken } from "./api.js";
+import { listTokens } from "./api.js";
 import { openIssueDialog } from "./issue-dialog.js";
 import { describeLimits, describeUsage } from "./limits.js";
 import { REQUESTS } from "./permissions.js";
 import { restrict } from "./restrict.js";
+import { openRevokeDialog } from "./revoke-dialog.js";
 import { roleLabelOf } from "./roles.js";
 import { AUDIENCE_LABELS, describeAbilities, formatMatcher, formatNames } from "./scope.js";
 
@@ -116,7 +117,7 @@ function secretPanel({ id, token }) {
 }
 
 function tokenRow(
-  { id, scope, streamRights = scope.streams, limits, createdAtMs, issuedBy, countsAgainst, usage, usageLines },
+  { id, scope, role, signIn, streamRights = scope.streams, limits, createdAtMs, issuedBy, countsAgainst, usage, usageLines },
   identity,
   onRevoked,
 ) {
@@ -125,9 +126,9 @@ function tokenRow(
   const note = (text) => (text === null ? null : element("p", { class: "hint" }, text));
   const lines = (texts, otherwise) =>
     texts.length === 0 ? [otherwise] : texts.map((text) => element("p", { class: "figure-line" }, text));
-  const role = roleLabelOf(scope);
+  const roleLabel = roleLabelOf(role);
   const cells = [
-    [role && element("p", {}, element("strong", {}, role)), describeAbilities(scope).join(", "), note(managed)],
+    [roleLabel && element("p", {}, element("strong", {}, roleLabel)), describeAbilities(scope).join(", "), note(managed)],
     [
       scope.streams.length === 0 ? "none named" : streamRights.map((matcher) => element("p", { class: "mono" }, formatNames([matcher]))),
       note(scope.consumerGroups === undefined ? null : `consumer groups: ${formatNames(scope.consumerGroups) || "none"}`),
@@ -148,7 +149,7 @@ function tokenRow(
       type: "button",
       class: "danger-quiet",
       "aria-label": `Revoke ${id}`,
-      onclick: () => openRevokeDialog(id, isOwn, onRevoked),
+      onclick: () => openRevokeDialog({ id, signIn }, isOwn, onRevoked),
     },
     "Revoke",
   );
@@ -160,24 +161,9 @@ function tokenRow(
       { scope: "row" },
       element("span", { class: "stream-name mono" }, id),
       isOwn ? element("span", { class: "tag" }, "yours") : null,
+      signIn === undefined ? null : note(`for all who sign in with ${signIn.role === null ? "no listed role" : `the role ${signIn.role}`}`),
     ),
     cells.map((content, at) => element("td", { "data-label": COLUMNS[at + 1] }, content)),
     element("td", { "data-cell": "state" }, restrict(revoke, REQUESTS.revokeToken)),
   );
-}
-
-function openRevokeDialog(id, isOwn, onRevoked) {
-  const effect = "Within a second, every node rejects this token and the URLs that it has signed, and ends their live reads.";
-  confirmByName({
-    title: "Revoke the token",
-    name: id,
-    noun: "token",
-    consequence: `${effect} Tokens that it has issued stay valid.${isOwn ? " It is your own token, so you will be logged out." : ""}`,
-    submitLabel: "Revoke",
-    submit: async () => {
-      await revokeToken(id);
-      showToast(`Revoked ${id}`);
-      void onRevoked();
-    },
-  });
 }

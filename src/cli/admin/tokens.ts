@@ -90,7 +90,10 @@ const ISSUE_COMMAND: CommandDefinition = {
 const REVOKE_COMMAND: CommandDefinition = {
   name: "revoke",
   summary: "revoke a token",
-  description: ["Also ends its live reads, and the tokens that were signed with it. Tokens that it issued stay valid."],
+  description: [
+    "Also ends its live reads, and the tokens that were signed with it. Tokens that it issued stay valid.",
+    "Revoking oidc/ROLE takes its rights from everyone who signs in with that role.",
+  ],
   operands: [ID_OPERAND],
   flags: [],
   isClient: false,

@@ -8,6 +8,13 @@ export const ROLES_CLAIM_DEFAULT = "groups";
 export const SIGN_IN_SCOPE_DEFAULT = "openid";
 /** The stored token with this id gives its scope to users without a role, and `oidc/ROLE` to those with one. */
 export const USERS_TOKEN_ID = "oidc";
+export const ROLE_ID_PREFIX = `${USERS_TOKEN_ID}/`;
+
+/** Says which of a provider's users a stored token is for, or returns null if it is for none. A `role` of null stands for all others. */
+export function usersOfToken(id: string): { readonly role: string | null } | null {
+  if (id === USERS_TOKEN_ID) return { role: null };
+  return id.startsWith(ROLE_ID_PREFIX) ? { role: id.slice(ROLE_ID_PREFIX.length) } : null;
+}
 
 export interface OidcSettings {
   /** Exactly as in the claim `iss`, with any trailing slash. */

@@ -1,5 +1,7 @@
 /** The roles of a team. A role is only a name for a set of operations, so a token does not store it. */
+import { matchesAllStartingWith, toTextMatchers } from "./matcher.ts";
 import { ROOT_SCOPE, type Scope } from "./scope.ts";
+import { ACCESS_KINDS, GROUP_NAMES, hasOwnOperations } from "./scope-operations.ts";
 
 export const ROLES = ["viewer", "operator", "admin"] as const;
 export type Role = (typeof ROLES)[number];
@@ -28,4 +30,19 @@ const NARROWED_ADMIN: RoleScope = {
 /** A role is narrowed if its token covers only some streams. */
 export function scopeOfRole(role: Role, { isNarrowed }: { readonly isNarrowed: boolean }): RoleScope {
   return role === "admin" && isNarrowed ? NARROWED_ADMIN : SCOPES[role];
+}
+
+export function scopeOfRoleOn(role: Role, streams: Scope["streams"]): RoleScope {
+  return scopeOfRole(role, { isNarrowed: !matchesAllStartingWith(toTextMatchers(streams), "/") });
+}
+
+/** Returns the role that has exactly the scope's operations, or null. */
+export function roleOf(scope: Scope): Role | null {
+  if (hasOwnOperations(scope)) return null;
+  const summary = summaryOf(scope);
+  return ROLES.find((role) => summaryOf(scopeOfRoleOn(role, scope.streams)) === summary) ?? null;
+}
+
+function summaryOf({ groups, ops, tokens }: RoleScope): string {
+  return JSON.stringify([GROUP_NAMES.map((group) => ACCESS_KINDS.map((kind) => groups[group][kind])), ops.toSorted(), tokens]);
 }

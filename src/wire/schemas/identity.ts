@@ -2,6 +2,7 @@
 
 import { Type as t } from "@sinclair/typebox";
 import { basicScopeOf } from "../../domain/auth/basic-scope.ts";
+import { ROLES } from "../../domain/auth/roles.ts";
 import { AUDIENCES, PERMISSIONS, type Scope, STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { Nullable, OneOf } from "./parts.ts";
@@ -116,6 +117,8 @@ export const StreamRightsSchema = t.Array(
   { description: "Each entry of the scope's `streams`, with all operations on it, including those that a wider entry allows" },
 );
 
+export const RoleSchema = choice(ROLES, "The role that has exactly the token's operations. Absent if none has");
+
 export const TokenId = t.String({ description: `The token's name, of 1 to ${TOKEN_ID_BYTES_MAX} bytes. It is not secret` });
 
 export const IdentityResponse = t.Object(
@@ -136,6 +139,17 @@ export const IdentityResponse = t.Object(
     streamRights: t.Optional({ ...StreamRightsSchema, description: `Only with \`refusals\`. ${StreamRightsSchema.description}` }),
     isLimited: t.Optional(
       t.Boolean({ description: "Only with `refusals`. Whether the token sees only some streams, so that lists leave out the others" }),
+    ),
+    role: t.Optional({ ...RoleSchema, description: `Only with \`refusals\`. ${RoleSchema.description}` }),
+    issuable: t.Optional(
+      t.Object(
+        {
+          ops: t.Array(OneOf(PERMISSIONS, "An operation")),
+          groups: t.Array(t.String({ description: "A flag, such as `stream.read`" })),
+          roles: t.Array(OneOf(ROLES, "A role")),
+        },
+        { description: "Only with `refusals`. What the token may pass on to those that it issues, on at least some of its streams" },
+      ),
     ),
   },
   { $id: "Identity" },

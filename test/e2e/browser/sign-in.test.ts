@@ -99,6 +99,20 @@ describeInBrowser("signing in", () => {
     await page.getByRole("button", { name: "Delete", disabled: false }).waitFor();
   });
 
+  it("says that revoking a role's token locks out everyone with that role", async () => {
+    const scope = { ...SUPPORT, tokens: [{ prefix: "oidc/" }], groups: { ...SUPPORT.groups, tokens: ALL } };
+    await ok(ROOT, `${dashboard.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/leads", scope } });
+    provider.users.set("lead", { groups: ["leads"] });
+    const page = await signIn("lead");
+    await page.getByRole("link", { name: "Tokens" }).click();
+    await page.getByText("for all who sign in with the role support").waitFor();
+    await press(page, "Revoke oidc/support");
+    await page.getByText("This locks out everyone who signs in with the role support. ").waitFor();
+    await press(page, "Go back");
+    await press(page, "Revoke oidc/leads");
+    await page.getByText("This locks out everyone who signs in with the role leads, including you.").waitFor();
+  });
+
   it("lets an administrator issue a token that outlasts their sign-in, but not their role", async () => {
     const expiresAtMs = Date.now() + 2 * 86_400_000;
     const scope = {

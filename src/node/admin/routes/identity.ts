@@ -4,9 +4,11 @@ import { type AnyElysia, Elysia } from "elysia";
 import { describeIdentity } from "../../../api/http/routes/identity.ts";
 import { findRefusals, picoChecks, type RequestCheck } from "../../../api/http/routes/refusals.ts";
 import { queryOf } from "../../../api/http/server/exchange.ts";
+import { roleOf } from "../../../domain/auth/roles.ts";
 import { ROOT_SCOPE } from "../../../domain/auth/scope.ts";
 import { streamRightsOf } from "../../../domain/auth/stream-rights.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import { issuableOf } from "../../../services/auth/issuable.ts";
 import { IDENTITY_EXAMPLE, IdentityResponse } from "../../../wire/schemas/identity.ts";
 import { OneOf } from "../../../wire/schemas/parts.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
@@ -32,7 +34,10 @@ export function identityRoutes(allRoutes: () => AnyElysia) {
       if (query.refusals !== "true") return identity;
       const checks = grant === null ? [] : [...adminChecks(grant, allRoutes()), ...picoChecks(grant, PICO_PATH)];
       const isLimited = grant !== null && (grant.isConfined || (grant.allowsSomewhere("view") && !grant.allowsUnder("view", "/")));
-      return { ...identity, refusals: findRefusals(checks), streamRights: streamRightsOf(grant?.scope ?? ROOT_SCOPE), isLimited };
+      const scope = grant?.scope ?? ROOT_SCOPE;
+      const role = roleOf(scope);
+      const rights = { streamRights: streamRightsOf(scope), issuable: issuableOf(scope), ...(role !== null && { role }) };
+      return { ...identity, refusals: findRefusals(checks), ...rights, isLimited };
     },
     {
       ...requires("any"),

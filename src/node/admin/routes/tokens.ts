@@ -3,10 +3,12 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { RATE_LIMITED } from "../../../api/http/routes/framework/operation-spec.ts";
+import { usersOfToken } from "../../../domain/auth/oidc-settings.ts";
+import { roleOf, scopeOfRoleOn } from "../../../domain/auth/roles.ts";
 import type { ScopeInput } from "../../../domain/auth/scope.ts";
 import { hasOwnOperations } from "../../../domain/auth/scope-operations.ts";
 import { streamRightsOf } from "../../../domain/auth/stream-rights.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import type { TokenEntry } from "../../../metadata/state/entries.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { SCOPE_EXAMPLE, showScope } from "../../../wire/schemas/identity.ts";
@@ -48,10 +50,14 @@ export function tokenRoutes(source: AdminService) {
           const { id, scope, createdAtMs, issuedBy } = token;
           const countsAgainst = scope.limitedIssuers?.map((issuer) => issuer.id);
           const usage = source.tokenUsage(token);
+          const role = roleOf(scope);
+          const signIn = source.hasProvider ? usersOfToken(id) : null;
           return {
             id,
             ...showScope(scope),
             ...(hasOwnOperations(scope) && { streamRights: streamRightsOf(scope) }),
+            ...(role !== null && { role }),
+            ...(signIn !== null && { signIn }),
             createdAtMs,
             issuedBy,
             ...(countsAgainst && { countsAgainst }),
@@ -104,7 +110,8 @@ export function tokenRoutes(source: AdminService) {
       "/admin/token-preview",
       ({ request, body }) => {
         const scope = source.loadedNode().tokens.preview(grantOf(request), body.id, scopeInputOf(body));
-        return { id: body.id, ...showScope(scope), streamRights: streamRightsOf(scope) };
+        const role = roleOf(scope);
+        return { id: body.id, ...showScope(scope), ...(role !== null && { role }), streamRights: streamRightsOf(scope) };
       },
       {
         ...requires("issue_token"),
@@ -153,8 +160,12 @@ export function tokenRoutes(source: AdminService) {
     );
 }
 
-function scopeInputOf({ scope, limits }: typeof IssueTokenRequest.static): ScopeInput {
-  return limits === undefined ? scope : { ...scope, limits: { ...limits, ...scope.limits } };
+function scopeInputOf({ scope, role, limits }: typeof IssueTokenRequest.static): ScopeInput {
+  const limited = limits === undefined ? scope : { ...scope, limits: { ...limits, ...scope.limits } };
+  if (role === undefined) return limited;
+  const given = (["groups", "ops", "tokens"] as const).find((member) => scope[member] !== undefined);
+  if (given !== undefined) throw invalidBody(`the role ${role} sets the scope's ${given}; leave out one of the two`);
+  return { ...limited, ...scopeOfRoleOn(role, scope.streams ?? []) };
 }
 
 function decodeId(raw: string): string {

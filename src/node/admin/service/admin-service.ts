@@ -78,7 +78,11 @@ export function createAdminService(deps: AdminServiceDeps) {
     loadedNode: () => requireLoaded(core()),
     /** Runs a change on the node. Rejects with `unavailable` unless it is serving, and with `unknown_outcome` if that takes too long. */
     change: async <Result>(run: (node: NodeCore) => Promise<Result>) => withTimeout(clock, run(requireReady(core()))),
-    ready: () => describeReadiness(deps),
+    ready: (): typeof ReadyResponse.static => {
+      // Anyone may ask, so it gets neither the location nor the error.
+      const outage = deps.collector.outage();
+      return { ...describeReadiness(deps), ...(outage !== null && { outage: outage.dependency }) };
+    },
     cluster: async (grant: Grant | null) => {
       const cluster = describeCluster(deps, grant);
       return grant?.isConfined === true ? confineCluster(cluster, await countCovered(grant)) : cluster;
@@ -117,6 +121,7 @@ export function createAdminService(deps: AdminServiceDeps) {
     },
     removeNode: async (nodeId: number) => withTimeout(clock, removeNode(requireReady(core()), nodeId)),
     signIn: async () => (await deps.signIn?.describe()) ?? null,
+    hasProvider: settings.auth?.oidc !== undefined,
     tokenUsage: (token: TokenEntry) => deps.accounts?.()?.usageOf(token) ?? null,
     scrub: (grant: Grant | null) => {
       refuseConfined(grant, "a scrub");

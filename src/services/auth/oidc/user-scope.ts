@@ -1,12 +1,11 @@
 /** The rules of the stored tokens that give a provider's users their rights, in whose scopes `{sub}` stands for the user. */
 import { type Matcher, textOf, withText } from "../../../domain/auth/matcher.ts";
-import { USERS_TOKEN_ID } from "../../../domain/auth/oidc-settings.ts";
+import { ROLE_ID_PREFIX, USERS_TOKEN_ID, usersOfToken } from "../../../domain/auth/oidc-settings.ts";
 import type { Scope } from "../../../domain/auth/scope.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 
 const PLACEHOLDER = "{sub}";
-const ROLE_ID_PREFIX = `${USERS_TOKEN_ID}/`;
 
 /** Returns the ids of the tokens that may apply to a user with these roles. The first that exists does. */
 export function tokenIdsOf(roles: readonly string[]): string[] {
@@ -28,7 +27,7 @@ export function findSubjectProblem({ streams, consumerGroups = [], tokens }: Sco
 
 /** Throws `bad_request` if a token that is being issued is meant for users, and is not safe for them. */
 export function checkUserScope(id: string, scope: Scope): void {
-  const problem = id === USERS_TOKEN_ID || id.startsWith(ROLE_ID_PREFIX) ? findScopeProblem(id, scope) : null;
+  const problem = usersOfToken(id) === null ? null : findScopeProblem(id, scope);
   if (problem !== null) throw new PicoError("bad_request", `scope of token ${JSON.stringify(id)} ${problem}`, { what: "scope" });
 }
 
