@@ -11,7 +11,7 @@ import { errorMessage, isDenied, sendForJson } from "./requests.js";
 
 export const POLL_MS = 2000;
 /** The length of the history that the node keeps. */
-const ACTIVITY_MS = 10 * 60_000;
+export const ACTIVITY_MS = 10 * 60_000;
 const SAMPLES_MAX = 400;
 
 export class NodeFeed {

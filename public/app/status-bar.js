@@ -19,6 +19,14 @@ const RECOVERY_STEPS = {
   end: "ending its previous registration",
 };
 
+/** The words for each `outage` that a node reports. */
+export const OUTAGES = {
+  disk: { subject: "disk", state: "full", effect: "Appends are rejected: delete or trim the largest streams, or add disk space." },
+  database: { subject: "metadata database", state: "failing", effect: "Streams cannot be created, changed or moved until it is back." },
+  wal: { subject: "write-ahead log", state: "failing", effect: "Appends are rejected until it accepts writes again." },
+  object_store: { subject: "object store", state: "failing", effect: "Uploads and reads of older records may fail until it is back." },
+};
+
 export function wireStatusBar(feed) {
   const showSignedIn = wireSignedIn(document.getElementById("signed-in"), feed);
   const show = () => {
@@ -40,24 +48,28 @@ export function wireStatusBar(feed) {
 
 /** Describes the node's state as `{ state, short, long }`. */
 export function nodeState(feed) {
-  const { link, ready, activity, lastDataAtMs } = feed;
+  const { link, ready, lastDataAtMs } = feed;
   if (link === "stale") {
     const since = lastDataAtMs === null ? "" : ` since ${formatClock(lastDataAtMs)}`;
     return { state: "bad", short: "Unreachable", long: `The node has not responded${since}` };
   }
   if (session.isLocked) return { state: "quiet", short: "Locked", long: "This node requires a token" };
   if (ready === null) return { state: "quiet", short: "Connecting", long: "Waiting for the first response" };
-  if (ready.ready && ready.stalled && activity?.disks?.some((disk) => disk.isRejectingAppends)) {
+  if (ready.ready && ready.outage === "disk") {
     return {
       state: "bad",
       short: "Disk full",
       long: "This node is rejecting appends: delete or trim its largest streams, or add disk space",
     };
   }
+  const outage = OUTAGES[ready.outage];
+  const cause = outage && `its ${outage.subject} is ${outage.state}`;
   if (ready.ready && ready.stalled) {
-    const long = "This node is rejecting appends: its write-ahead log is stalled or full. Reads continue while the database responds";
+    const reads = ready.outage === "database" ? "" : ". Reads continue while the database responds";
+    const long = `This node is rejecting appends: ${cause ?? "its write-ahead log is stalled or full"}${reads}`;
     return { state: "bad", short: "Stalled", long };
   }
+  if (ready.ready && cause !== undefined) return { state: "bad", short: "Outage", long: `This node is running, but ${cause}` };
   if (ready.ready) return { state: "good", short: "Ready", long: "This node is ready" };
   // A node that is still opening is not serving either, but it is not stopping.
   if (ready.phase === "stopping" || (!ready.serving && ready.phase !== "opening"))

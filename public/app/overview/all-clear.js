@@ -11,20 +11,25 @@ export function makeAllClear() {
   const gaps = [];
 
   const render = () => {
-    const labels = subjects.filter(({ isEmpty }) => isEmpty).map(({ label }) => label);
-    const claim = labels.length === 0 ? [] : [`No ${ALTERNATIVES.format(labels)}.`];
+    const claim = [...Map.groupBy(subjects, ({ period }) => period)].flatMap(([period, group]) => {
+      const labels = group.filter(({ isClear }) => isClear).map(({ label }) => label);
+      return labels.length === 0 ? [] : [`No ${ALTERNATIVES.format(labels)}${period}.`];
+    });
     const limits = gaps.flatMap(({ sentence }) => sentence ?? []);
     node.hidden = claim.length + limits.length === 0;
     setState(dot, limits.length === 0 ? "good" : "quiet");
     setText(text, [...claim, ...limits].join(" "));
   };
-  /** Hides the panel, and returns a function that takes whether it is empty. Until that is known, the line makes no claim about it. */
-  const standFor = (panel, label) => {
-    const subject = { label, isEmpty: false };
+  /**
+   * Hides the panel, and returns a function that takes whether it is empty. The line makes no claim about it until that is known, or if
+   * only a part has been checked. `isSinceStartup` is for events that a node forgets when it stops.
+   */
+  const standFor = (panel, label, { isSinceStartup = false } = {}) => {
+    const subject = { label, period: isSinceStartup ? " since startup" : "", isClear: false };
     subjects.push(subject);
     panel.hidden = true;
-    return (isEmpty) => {
-      subject.isEmpty = isEmpty;
+    return (isEmpty, { isAllChecked = true } = {}) => {
+      subject.isClear = isEmpty && isAllChecked;
       panel.hidden = isEmpty;
       render();
     };

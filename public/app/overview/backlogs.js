@@ -6,15 +6,15 @@ import { tablePanel } from "../pages/table-panel.js";
 import { groupHref, groupsHref, queueHref, queuesHref } from "../routes.js";
 
 const TABLES = [
-  { kind: "group", title: "Groups falling behind", columns: ["Group", "Lag"], hrefOf: groupHref },
-  { kind: "queue", title: "Growing queues", columns: ["Queue", "Ready"], hrefOf: queueHref },
+  { kind: "group", title: "Groups falling behind", trouble: "falling behind", columns: ["Group", "Lag"], hrefOf: groupHref },
+  { kind: "queue", title: "Growing queues", trouble: "growing", columns: ["Queue", "Ready"], hrefOf: queueHref },
 ];
 const NOTHING_KNOWN = { growing: [], complete: false };
 
 /** `onJobTotals` gets the totals of all queues, which come in the same response. */
 export function makeBacklogs(context, allClear, onJobTotals) {
   const deadLetters = makeDeadLetters();
-  const growingPanels = TABLES.map(({ kind, title, columns, hrefOf }) => {
+  const growingPanels = TABLES.map(({ kind, title, trouble, columns, hrefOf }) => {
     const body = element("tbody");
     const panel = tablePanel(title, [...columns, "Per minute"], body);
     const silence = element("p", { class: "empty-line", hidden: true }, "A node did not respond, so some may be missing.");
@@ -36,8 +36,12 @@ export function makeBacklogs(context, allClear, onJobTotals) {
       const stalledCount = groups?.stalledCount ?? 0;
       othersNote.hidden = stalledCount <= stalled.length;
       setText(others, `${formatNumberOf(stalledCount, "group")} are stalled in all`);
-      setEmpty(rows.length === 0 && stalledCount === 0 && complete);
-      setGap(uncheckedText(kind, jobs?.queueCount ?? groups?.groupCount ?? 0, (jobs ?? groups)?.sampledCount ?? 0));
+      const isEmpty = rows.length === 0 && stalledCount === 0 && complete;
+      const count = jobs?.queueCount ?? groups?.groupCount ?? 0;
+      const checkedCount = jobs?.trendCount ?? (jobs ?? groups)?.sampledCount ?? 0;
+      const isAllChecked = checkedCount >= count;
+      setEmpty(isEmpty, { isAllChecked });
+      setGap(isAllChecked ? null : uncheckedText(kind, { count, checkedCount }, isEmpty ? trouble : null));
     };
     watchHistory({ kind }, context, show, () => show(NOTHING_KNOWN));
     return panel.node;
@@ -45,8 +49,12 @@ export function makeBacklogs(context, allClear, onJobTotals) {
   return [deadLetters.node, ...growingPanels];
 }
 
-function uncheckedText(noun, count, sampledCount) {
-  return sampledCount < count ? `Only ${formatCount(sampledCount)} of ${formatNumberOf(count, noun)} were checked.` : null;
+/** `absentTrouble` is what none of the checked ones has, or null. */
+function uncheckedText(noun, { count, checkedCount }, absentTrouble) {
+  const all = formatNumberOf(count, noun);
+  if (checkedCount === 0) return `${all} ${count === 1 ? "has" : "have"} not been checked yet.`;
+  const checked = `Only ${formatCount(checkedCount)} of ${all} ${checkedCount === 1 ? "was" : "were"} checked`;
+  return absentTrouble === null ? `${checked}.` : `${checked}, and none was found ${absentTrouble}.`;
 }
 
 /** A stalled group has no `perMinute`. */

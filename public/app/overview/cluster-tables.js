@@ -104,7 +104,7 @@ export function makeTransfers(allClear) {
         ),
       ),
     );
-    setEmpty(transfers.length === 0);
+    setEmpty(transfers.length === 0, { isAllChecked: cluster.registered });
   };
   return { node: panel.node, show };
 }
@@ -113,7 +113,7 @@ export function makeHistory(allClear) {
   const body = element("tbody");
   const panel = tablePanel("Recent failovers and moves", ["Time", "Event"], body);
   panel.showEmpty(null);
-  const setEmpty = allClear.standFor(panel.node, "failovers");
+  const setEmpty = allClear.standFor(panel.node, "failovers", { isSinceStartup: true });
   const show = ({ cluster }) => {
     if (cluster === null) return;
     const events = historyOf(cluster);
@@ -127,7 +127,7 @@ export function makeHistory(allClear) {
         ),
       ),
     );
-    setEmpty(events.length === 0);
+    setEmpty(events.length === 0, { isAllChecked: cluster.registered });
   };
   return { node: panel.node, show };
 }

@@ -41,6 +41,6 @@ function troubleOf({ nodeId, isStalled, failingLoops }) {
 /** Returns the reports of the other nodes, after that of this node, for which the feed has the later one. */
 export function withThisNode(report, { cluster, activity }) {
   if (cluster === null || activity === null) return [];
-  const own = { nodeId: cluster.nodeId, errors: activity.errors, subscriptions: activity.subscriptions };
+  const own = { nodeId: cluster.nodeId, errors: activity.errors, subscriptions: activity.subscriptions, outage: activity.outage };
   return [own, ...(report?.nodes ?? []).filter(({ nodeId }) => nodeId !== own.nodeId)];
 }

@@ -10,7 +10,7 @@ export function makeErrors(allClear) {
   const list = element("ul", { class: "errors" });
   const note = element("p", { class: "empty-line", hidden: true });
   const node = element("section", { class: "panel" }, element("h2", {}, "Recent warnings and errors"), list, note);
-  const setEmpty = allClear.standFor(node, "warnings");
+  const setEmpty = allClear.standFor(node, "warnings", { isSinceStartup: true });
   /** `report` is null until all nodes have been asked. */
   const show = (feed, report) => {
     const nodes = withThisNode(report, feed);
@@ -29,8 +29,8 @@ export function makeErrors(allClear) {
   return { node, show };
 }
 
-function isFailing({ subscriptions, failingLoops = [], isStalled = false }) {
-  return subscriptions.failingCount > 0 || failingLoops.length > 0 || isStalled;
+function isFailing({ subscriptions, failingLoops = [], isStalled = false, outage }) {
+  return subscriptions.failingCount > 0 || failingLoops.length > 0 || isStalled || outage !== undefined;
 }
 
 function gapOf({ silentNodes, isLimited, problem }) {

@@ -15,6 +15,7 @@ import { makeLargestStreams } from "./largest-streams.js";
 import { makeLoops } from "./loops.js";
 import { makeMemoryNotice } from "./memory-notice.js";
 import { makeMisfits } from "./misfits.js";
+import { makeOutage } from "./outage.js";
 import { makeOutbox } from "./outbox.js";
 import { makeRecentActs } from "./recent-acts.js";
 import { makeSubscriptions } from "./subscriptions.js";
@@ -82,17 +83,8 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];
   const head = element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline);
-  root.append(
-    head,
-    denied,
-    warnings.alert,
-    tables.memory.alert,
-    loops.alert,
-    subscriptions.alert,
-    tables.misfits.alert,
-    outbox.alert,
-    ...sections,
-  );
+  const outage = makeOutage([warnings, tables.memory, loops, subscriptions, tables.misfits, outbox].map(({ alert }) => alert));
+  root.append(head, denied, outage.node, ...sections);
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);
@@ -107,6 +99,7 @@ export function showOverview(root, _route, { feed, signal }) {
     if (feed.activity !== null && !feed.isConfined && feed.link !== "stale")
       for (const chart of charts) chart.show(feed.activity.samples, feed.nodeNowMs, feed.activity.startedAtMs);
     for (const table of Object.values(tables)) table.show(feed, report);
+    outage.show(feed, report);
     setTokenGap(feed.isConfined && denied.hidden ? LIMITED : null);
   };
   feed.listenToAll(show, signal);

@@ -16,7 +16,7 @@ export function makeRecentActs(signal, allClear) {
   const note = element("p", { class: "subline" });
   const footer = element("div", { class: "panel-action", hidden: true }, toggle, note);
   panel.node.append(footer);
-  const setEmpty = allClear.standFor(panel.node, "recent acts");
+  const setEmpty = allClear.standFor(panel.node, "acts", { isSinceStartup: true });
   let latest = null;
   let showsAll = false;
   let dueAtMs = 0;
@@ -84,9 +84,9 @@ function withReadableLength(detail) {
 }
 
 function row([shown, moment]) {
-  const { atMs, act, name, detail, records, jobs, address, protocol, outcome, count } = shown;
+  const { atMs, act, name, detail, records, mayHaveGaps, jobs, address, protocol, outcome, count } = shown;
   const tags = [count > 1 && `${formatCount(count)} alike`, outcome === "unknown" && "outcome unknown"].filter(Boolean);
-  const held = records !== null && `had ${formatNumberOf(records, "record")}`;
+  const held = records !== null && `had ${mayHaveGaps ? "up to " : ""}${formatNumberOf(records, "record")}`;
   const changed = jobs !== undefined && `${act.startsWith("purge") ? "discarded " : ""}${formatNumberOf(jobs, "job")}`;
   const details = [act === "pause_key" ? withReadableLength(detail) : detail, changed || held].filter(Boolean);
   return element(

@@ -1,6 +1,7 @@
 /** The overview's tiles. */
 import { element, setState, setText } from "../dom.js";
 import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatNumberOf, formatPercent, NO_VALUE } from "../format.js";
+import { ACTIVITY_MS } from "../node-feed.js";
 
 /** A rate is the average of this many samples. */
 const RATE_SAMPLES = 5;
@@ -30,8 +31,8 @@ export const SUMMARY = [
       if (activity === null) return null;
       const rejected = sumOf(activity.samples, "refused");
       const failed = sumOf(activity.samples, "failed");
-      const note =
-        rejected + failed === 0 ? "in the last 10 min" : `${formatCount(rejected)} rejected, ${formatCount(failed)} failed in 10 min`;
+      const period = activity.nowMs - activity.startedAtMs < ACTIVITY_MS ? "since startup" : "in the last 10 min";
+      const note = rejected + failed === 0 ? period : `${formatCount(rejected)} rejected, ${formatCount(failed)} failed ${period}`;
       return { value: formatCount(rejected + failed), note, state: failed > 0 ? "bad" : rejected > 0 ? "warn" : "good" };
     },
     OF_ALL_STREAMS,

@@ -28,6 +28,7 @@ export class OutageLog {
   readonly #options: OutageLogOptions;
   #failures = 0;
   #lastCause: string | null = null;
+  #lastError: string | null = null;
   #quietTimer: Timer | null = null;
   #isStopped = false;
 
@@ -40,8 +41,14 @@ export class OutageLog {
     return this.#failures;
   }
 
+  /** The message of the latest failure in the current outage, or null if there is no outage. */
+  get lastError(): string | null {
+    return this.#failures === 0 ? null : this.#lastError;
+  }
+
   failed(error: unknown): void {
     if (this.#isStopped) return;
+    this.#lastError = messageOf(error);
     this.#quietTimer?.cancel();
     this.#quietTimer = null;
     const { log, startMessage, fields, end } = this.#options;

@@ -78,7 +78,7 @@ describeInBrowser("pages", () => {
     async () => {
       const page = await dashboard.open("");
       const allClear = page.locator(".all-clear");
-      await allClear.getByText(/^No groups falling behind, growing queues, pending transfers.* failovers/).waitFor();
+      await allClear.getByText(/^No groups falling behind, growing queues or pending transfers\. No failovers.* since startup/).waitFor();
       expect(await page.getByRole("heading", { name: /Growing queues|Pending transfers|Ready jobs/ }).count()).toBe(0);
 
       // A real sample takes 15 s, and a trend takes minutes.

@@ -46,9 +46,9 @@ export class ClusterWarnings {
   }
 
   #readHere(roots: readonly TextMatcher[] | undefined): Part {
-    const { errors, subscriptions: all, loops, backlog } = this.activity();
+    const { errors, subscriptions: all, loops, backlog, outage } = this.activity();
     const subscriptions = roots === undefined ? all : describeSubscriptions(this.core.subscriptions.countUnder(roots));
-    return { errors, subscriptions, failingLoops: loops.filter(isFailing), isStalled: backlog.isStalled };
+    return { errors, subscriptions, failingLoops: loops.filter(isFailing), isStalled: backlog.isStalled, ...(outage && { outage }) };
   }
 }
 

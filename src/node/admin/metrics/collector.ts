@@ -16,6 +16,7 @@ import { findRecentMisfits, LISTED_MISFITS_MAX } from "../../../services/export/
 import { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { Activity } from "../schemas/activity.ts";
+import type { Outage } from "../schemas/outage.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
 import { ClusterOutbox } from "./cluster-outbox.ts";
@@ -24,6 +25,7 @@ import { GroupSampler } from "./group-sampler.ts";
 import { HistorySampler } from "./history-sampler.ts";
 import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
+import { findOutage } from "./outage.ts";
 import { OutboxSampler } from "./outbox-sampler.ts";
 import type { PrometheusRenderer } from "./prometheus.ts";
 import { QueueSampler } from "./queue-sampler.ts";
@@ -110,11 +112,23 @@ export class MetricsCollector {
   }
 
   activity(sinceMs: number | null): Activity {
-    return describeActivity(this.stats(), {
+    const activity = describeActivity(this.stats(), {
       nowMs: this.#sampler.nowMs(),
       samples: [...this.#sampler.samples(sinceMs)],
       errors: [...this.#deps.log.recentErrors],
     });
+    const outage = this.outage();
+    return outage === null ? activity : { ...activity, outage };
+  }
+
+  outage(): Outage | null {
+    const { clock, storeStats } = this.#deps;
+    const core = this.#deps.core();
+    // A stopping node ends its loops, whose silence then says nothing about the database.
+    if (core === null || core.phase === "stopping" || core.phase === "stopped") return null;
+    const { space, metadata, engine } = core;
+    const readings = { disks: space.stats, loops: metadata.loops, walFailure: engine.stats.walFailure, store: storeStats() };
+    return findOutage(readings, clock.monotonicMs());
   }
 
   async metrics(): Promise<string> {

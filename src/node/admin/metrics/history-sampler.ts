@@ -17,7 +17,7 @@ import type { QueueSample, QueueSampler } from "./queue-sampler.ts";
 const GROWING_MAX = 10;
 const LARGEST_MAX = 10;
 const SAMPLE_SECONDS = SAMPLE_INTERVAL_MS / 1000;
-const JOB_TOTALS = ["sampledCount", "ready", "leased", "delayed", "dead", "succeeded"] as const;
+const JOB_TOTALS = ["sampledCount", "trendCount", "ready", "leased", "delayed", "dead", "succeeded"] as const;
 
 type Query = { readonly kind: "group" | "queue" | "stream"; readonly name?: string };
 /** With `only`, a node leaves out all other groups or queues. It does so before it picks the largest, and adds up the totals. */
@@ -119,16 +119,23 @@ export class HistorySampler {
     const growing = name || kind === "stream" ? [] : history.growing(this.clock.nowMs()).filter((each) => isVisible(each.name));
     const queues = kind === "queue" && !name ? this.queues.all().filter(({ queue }) => isVisible(queue)) : [];
     const sampled = kind === "group" && !name ? this.groups.all().filter(({ group }) => isVisible(group)) : [];
-    const groups = sampled.filter((sample) => this.groups.healthOf(sample) !== "unknown");
-    const stalled = groups
+    const fine = sampled.filter((sample) => this.groups.healthOf(sample) === "fine" && history.isTrendKnown(sample.group, sample.lag ?? 0));
+    const stalled = sampled
       .filter((sample) => this.groups.healthOf(sample) === "stalled")
       .map(({ group, lag }) => ({ name: group, value: lag ?? 0 }));
+    const totals = queues
+      .filter((sample) => this.#isStillHere(sample))
+      .map((sample) => ({ ...sample, sampledCount: 1, trendCount: Number(history.isTrendKnown(sample.queue, sample.ready)) }));
     return {
       samples: history.rowsOf(name ?? ""),
       growing: kind === "group" ? this.groups.withFewIdle(growing) : growing,
       dead: largest(queues.filter((sample) => sample.dead > 0).map((sample) => ({ name: sample.queue, value: sample.dead }))),
-      jobs: sumOf(queues.filter((sample) => this.#isStillHere(sample)).map((sample) => ({ ...sample, sampledCount: 1 }))),
-      groups: { sampledCount: groups.length, stalledCount: stalled.length, stalled: largest(this.groups.withFewIdle(stalled)) },
+      jobs: sumOf(totals),
+      groups: {
+        sampledCount: fine.length + stalled.length,
+        stalledCount: stalled.length,
+        stalled: largest(this.groups.withFewIdle(stalled)),
+      },
     };
   }
 
@@ -166,7 +173,7 @@ export class HistorySampler {
 }
 
 function sumOf(parts: readonly Partial<JobTotals>[]): JobTotals {
-  const sum = { sampledCount: 0, ready: 0, leased: 0, delayed: 0, dead: 0, succeeded: 0 };
+  const sum = { sampledCount: 0, trendCount: 0, ready: 0, leased: 0, delayed: 0, dead: 0, succeeded: 0 };
   for (const part of parts) for (const name of JOB_TOTALS) sum[name] += part[name] ?? 0;
   return sum;
 }

@@ -3,6 +3,8 @@ import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
 
 const KEPT_MS = 3_600_000;
 const TREND_MS = 300_000;
+/** `growing` compares three parts of a series. */
+const TREND_ROWS_MIN = 3;
 /** The place of a queue's age among its values. An age rises even if nothing happens, so that does not count as a change. */
 const AGE_INDEX = 3;
 
@@ -46,6 +48,11 @@ export class History {
       while (atMs - (rows[0]?.[0] ?? atMs) > KEPT_MS) rows.shift();
       if (rows.every((row) => row.every((value, at) => at === 0 || value === 0))) this.#series.delete(name);
     }
+  }
+
+  /** Whether `growing` would list the series if it grew. `value` is its latest first value, and nothing has grown to 0. */
+  isTrendKnown(name: string, value: number): boolean {
+    return value === 0 || this.rowsOf(name).length >= TREND_ROWS_MIN;
   }
 
   /** Compares the lowest values in each third of the last minutes, so that a backlog that keeps being cleared does not count. */

@@ -34,6 +34,7 @@ const HistoryResponse = t.Object({
       {
         queueCount: t.Number({ description: "The queues of the cluster." }),
         sampledCount: t.Number({ description: "Those that the totals include." }),
+        trendCount: t.Number({ description: "Those that have been watched for long enough to tell whether they are growing." }),
         ready: t.Number(),
         leased: t.Number(),
         delayed: t.Number(),
@@ -47,7 +48,9 @@ const HistoryResponse = t.Object({
     t.Object(
       {
         groupCount: t.Number({ description: "The groups of the cluster." }),
-        sampledCount: t.Number({ description: "Those that have been watched for long enough to tell whether they are stalled." }),
+        sampledCount: t.Number({
+          description: "Those that have been watched for long enough to tell whether they are stalled or falling behind.",
+        }),
         stalledCount: t.Number({ description: "Those with a lag of at least 1,000 whose commits do not advance." }),
         stalled: t.Array(t.Object({ name: t.String(), value: t.Number() }), { description: "Up to ten of those, with their lags." }),
       },

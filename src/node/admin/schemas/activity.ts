@@ -2,6 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { Count, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Level } from "./memory.ts";
+import { OutageResponse } from "./outage.ts";
 
 const Duration = (description: string) => Nullable(t.Number({ minimum: 0, description: `${description}, in ms` }), "if there was none");
 const LastTime = (description: string) => Nullable(Timestamp(description), "if it has not happened yet");
@@ -10,11 +11,11 @@ const Sample = t.Object({
   atMs: Timestamp("End of the sample"),
   spanMs: t.Number({ minimum: 0, description: "Length of the sample, in ms. Divide the counts by it to get rates" }),
   appends: Count("Appends that became durable"),
-  appendRecords: Count("Records appended, including those sent with a create"),
+  appendRecords: Count("Records appended, including those sent with a create, and without those of hidden streams"),
   appendBytes: Count("Key, body and header bytes of the appended records"),
   reads: Count("Pages read, including those of live reads"),
-  readRecords: Count("Records in those pages"),
-  readBytes: Count("Key, body and header bytes in those pages"),
+  readRecords: Count("Records in those pages, without those of hidden streams"),
+  readBytes: Count("Key, body and header bytes of those records"),
   refused: Count("Requests rejected with 429 or 503 because the node could not serve them at the time"),
   failed: Count("Requests that failed with any other 5xx status"),
   storeReads: Count("Requests that read or listed objects in the data and WAL stores"),
@@ -130,6 +131,7 @@ export const ActivityResponse = t.Object(
       limitBytes: Nullable(Count("Memory that the node may use"), "if that is unknown"),
       level: Level,
     }),
+    outage: t.Optional(OutageResponse),
     coveredAppends: t.Optional(
       t.Object(
         { recordsPerSec: Rate("Records appended"), bytesPerSec: Rate("Bytes appended") },

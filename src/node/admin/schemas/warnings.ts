@@ -3,7 +3,7 @@ import { Type as t } from "@sinclair/typebox";
 import { LISTED_MISFITS_MAX } from "../../../services/export/notes/recent-misfits.ts";
 import { ActivityResponse } from "./activity.ts";
 
-const { errors, subscriptions, loops, backlog } = ActivityResponse.properties;
+const { errors, subscriptions, loops, backlog, outage } = ActivityResponse.properties;
 
 const NodeWarnings = t.Object({
   nodeId: t.Integer({ description: "The node that reports them" }),
@@ -11,6 +11,7 @@ const NodeWarnings = t.Object({
   subscriptions,
   failingLoops: t.Array(loops.items, { description: "The background loops whose last round failed" }),
   isStalled: backlog.properties.isStalled,
+  outage,
 });
 
 const RecentMisfits = t.Object({

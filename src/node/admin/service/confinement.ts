@@ -106,6 +106,7 @@ export function confineActivity(activity: Activity, own: Pick<Activity, "subscri
     subscriptions: own.subscriptions,
     streams: { count: 0, open: 0 },
     coveredAppends: own.appends,
+    ...hideOutageDetails(activity),
   };
 }
 
@@ -113,13 +114,22 @@ export function confineActivity(activity: Activity, own: Pick<Activity, "subscri
 export function confineWarnings(grant: Grant | null, warnings: Omit<Warnings, "isLimited">): Warnings {
   const misfits = warnings.misfits.filter(({ stream }) => grant?.isConfined !== true || grant.covers(stream)).slice(0, LISTED_MISFITS_MAX);
   if (grant?.isConfined !== true) return { ...warnings, misfits, isLimited: false };
-  const nodes = warnings.nodes.map((node) => ({ ...node, errors: [], failingLoops: node.failingLoops.map(hideLastError) }));
+  const nodes = warnings.nodes.map((node) => ({
+    ...node,
+    errors: [],
+    failingLoops: node.failingLoops.map(hideLastError),
+    ...hideOutageDetails(node),
+  }));
   return { ...warnings, nodes, misfits, isLimited: true };
 }
 
 /** Returns the streams under which the token may view subscriptions, in a form that can be sent to another node. */
 export function subscriptionRootsOf(grant: Grant): TextMatcher[] {
   return grant.streamsAllowing("view").filter((matcher) => "prefix" in matcher && mayViewConsumersUnder(grant, matcher.prefix));
+}
+
+function hideOutageDetails({ outage }: Pick<Activity, "outage">): Pick<Activity, "outage"> {
+  return outage === undefined ? {} : { outage: { dependency: outage.dependency, location: null, error: HIDDEN } };
 }
 
 function hideLastError(loop: Activity["loops"][number]): Activity["loops"][number] {

@@ -41,7 +41,8 @@ describe("ActivitySampler", () => {
     const sampler = new ActivitySampler(clock, new StreamStats(), [], () => store?.stats ?? null);
     sampler.start();
     store = new StoreMetrics(clock);
-    for (const operation of ["create", "delete", "read", "size", "list"] as const) await store.timed(operation, Promise.resolve());
+    for (const operation of ["create", "delete", "read", "size", "list"] as const)
+      await store.timed(operation, Promise.resolve(), "mem://a");
     await clock.advance(2 * ACTIVITY_SAMPLE_MS);
     expect(sampler.samples(null)).toMatchObject([
       { storeWrites: 2, storeReads: 3 },

@@ -34,6 +34,9 @@ test("a group with a large lag and no members is stalled, although its producer 
   expect((await history.read({ kind: "group" })).groups).toMatchObject({ groupCount: 2, sampledCount: 0 });
   for (let round = 0; round < 2; round++) await clock.advance(SAMPLE_INTERVAL_MS);
   const stalled = [{ name: "billing", value: 1200 }];
+  // The other group has a small lag, whose trend is not known yet.
+  expect((await history.read({ kind: "group" })).groups).toEqual({ groupCount: 2, sampledCount: 1, stalledCount: 1, stalled });
+  for (let round = 0; round < 2; round++) await clock.advance(SAMPLE_INTERVAL_MS);
   expect((await history.read({ kind: "group" })).groups).toEqual({ groupCount: 2, sampledCount: 2, stalledCount: 1, stalled });
   expect((await history.read({ kind: "group" }, ["current"])).groups).toEqual({
     groupCount: 1,

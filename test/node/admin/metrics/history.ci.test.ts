@@ -134,7 +134,7 @@ test("jobs are totalled, and the queues with dead letters are listed, most first
   const totals = async () => (await history.read({ kind: "queue" })).jobs;
   expect(await totals()).toMatchObject({ queueCount: 3, sampledCount: 0 });
   expect(await listAfterSample()).toEqual(["many 2", "few 1"]);
-  expect(await totals()).toEqual({ queueCount: 3, sampledCount: 3, ready: 0, leased: 3, delayed: 0, dead: 3, succeeded: 0 });
+  expect(await totals()).toEqual({ queueCount: 3, sampledCount: 3, trendCount: 3, ready: 0, leased: 3, delayed: 0, dead: 3, succeeded: 0 });
   await settled(core.queues.redrive("many"));
   expect(await listAfterSample()).toEqual(["few 1"]);
   await settled(core.queues.delete("few"));
