@@ -1,11 +1,11 @@
 /**
- * Measures two pages of the dashboard in Chromium, on a node with many queues and little memory: the list sorted by dead letters, and the
- * search for a job's id. Each is opened right after a restart, when no queue is in memory, and then once more.
+ * Measures the dashboard's list of queues in Chromium, on a node with many queues and little memory: in its default order, sorted, and
+ * searched for a job's id. Each page is opened right after a restart, when no queue is in memory, and then once more.
  *
- *   bun bench/queue-list.ts [--queues 5000] [--memory-limit 256MiB] [--source]
+ *   bun bench/queue-list.ts [--queues 5000] [--memory-limit 256MiB] [--source] [--only TEXT]
  *
  * Every queue has a waiting job. Every tenth also has up to 20 dead letters, and every fifth keeps a finished job. The time runs from the
- * change of the address, in a tab that has the dashboard open, until the page is complete.
+ * change of the address, in a tab that has the dashboard open, until the page is complete. The requests are those of that time.
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -21,37 +21,44 @@ import { ourServer } from "./lib/subjects.ts";
 const TEAM_QUEUES = 100;
 const DEAD_LETTERS_MAX = 20;
 const CONCURRENT_FILLS = 32;
-const PAGE_MS_MAX = 120_000;
+const PAGE_MS_MAX = 300_000;
+const POLL_MS = 20;
 
 interface Visit {
   readonly what: string;
   readonly hash: string;
-  readonly untilComplete: (page: Page) => Promise<void>;
+  /** The text that shows that the page is complete. */
+  readonly shows: string;
+  /** The dead letters that the first row must have. */
+  readonly firstDead?: number;
 }
 
 const VISITS: readonly Visit[] = [
   {
+    what: "all queues by name",
+    hash: "#/queues",
+    shows: "Queues: 100 on this page",
+  },
+  {
     what: "all queues by dead letters",
     hash: "#/queues?sort=-dead",
-    untilComplete: async (page) => {
-      await page.getByText(/^Sorted across all/).waitFor();
-      await page.locator("[data-cell=pending]").first().waitFor({ state: "detached" });
-      const most = await page.locator("[data-cell=dead]").first().textContent();
-      if (most !== String(DEAD_LETTERS_MAX)) throw new Error(`the first queue has ${most} dead letters`);
-    },
+    shows: "Sorted across all",
+    firstDead: DEAD_LETTERS_MAX,
+  },
+  {
+    what: "all queues by the oldest job",
+    hash: "#/queues?sort=-oldest",
+    shows: "Sorted across all",
   },
   {
     what: "an id in 100 named queues",
     hash: "#/queues?search=team-1%2F&id=order-199",
-    untilComplete: async (page) => {
-      await page.getByText(`Searched ${TEAM_QUEUES} queues`).waitFor();
-      await page.locator(".id-matches").getByText("team-1/queue-199").waitFor();
-    },
+    shows: "Jobs with the id order-199",
   },
   {
-    what: "an unknown id in the likeliest 100",
+    what: "an unknown id in all queues",
     hash: "#/queues?id=unknown",
-    untilComplete: (page) => page.getByText(/^Not searched: /).waitFor(),
+    shows: "No job found with the id",
   },
 ];
 
@@ -60,6 +67,7 @@ const { values } = parseArgs({
     queues: { type: "string", default: "5000" },
     "memory-limit": { type: "string", default: "256MiB" },
     source: { type: "boolean", default: false },
+    only: { type: "string", default: "" },
   },
 });
 const program = { id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source } as const;
@@ -94,8 +102,8 @@ async function measure(): Promise<void> {
   if (browser === null) throw new Error("Chromium is not installed");
   let server: ServerProcess | null = null;
   try {
-    const rows = [["page", "when", "ms", "node's CPU ms", "queues in memory", "resident MiB"]];
-    for (const visit of VISITS) {
+    const rows = [["page", "when", "requests", "ms", "node's CPU ms", "queues in memory", "resident MiB"]];
+    for (const visit of VISITS.filter(({ what }) => what.includes(values.only))) {
       await server?.stop();
       server = await ServerProcess.start(prepared, join(directory, "log"));
       for (const when of ["after a restart", "again"]) {
@@ -103,13 +111,18 @@ async function measure(): Promise<void> {
         page.setDefaultTimeout(PAGE_MS_MAX);
         await page.goto(`${admin}/#/subscriptions`);
         await page.getByText("No subscriptions yet").waitFor();
+        let requestCount = 0;
+        page.on("request", () => {
+          requestCount += 1;
+        });
         const cpuSeconds = server.cpuSeconds();
         const startedMs = performance.now();
         await page.evaluate(`location.hash = ${JSON.stringify(visit.hash)}`);
-        await visit.untilComplete(page);
-        const times = [performance.now() - startedMs, (server.cpuSeconds() - cpuSeconds) * 1000];
+        await page.waitForFunction(`document.body.textContent.includes(${JSON.stringify(visit.shows)})`, null, { polling: POLL_MS });
+        const figures = [requestCount, performance.now() - startedMs, (server.cpuSeconds() - cpuSeconds) * 1000];
+        await checkRows(page, visit);
         const { queues } = await send("GET", `${admin}/admin/memory`);
-        rows.push([visit.what, when, ...[...times, queues.count, server.residentBytes() / MIB].map((value) => value.toFixed(0))]);
+        rows.push([visit.what, when, ...[...figures, queues.count, server.residentBytes() / MIB].map((value) => value.toFixed(0))]);
         await page.close();
       }
     }
@@ -118,6 +131,14 @@ async function measure(): Promise<void> {
     await browser.close();
     await server?.kill();
   }
+}
+
+async function checkRows(page: Page, { firstDead }: Visit): Promise<void> {
+  const [problem] = await page.locator("[data-cell=pending]").allTextContents();
+  if (problem !== undefined) throw new Error(`a row has no counts: ${problem}`);
+  if (firstDead === undefined) return;
+  const most = await page.locator("[data-cell=dead]").first().textContent();
+  if (most !== String(firstDead)) throw new Error(`the first queue has ${most} dead letters`);
 }
 
 async function fillQueue(pico: string, number: number): Promise<void> {

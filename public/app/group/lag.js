@@ -3,28 +3,38 @@ import { formatCount, formatDuration, formatNumberOf } from "../format.js";
 
 /** `total` is null if any unit's lag is unknown. `known` is the sum of the others. */
 export function sumLag(units) {
-  const known = units.reduce((sum, { lag }) => sum + (lag ?? 0), 0);
-  return { known, total: units.some(({ lag }) => lag === null) ? null : known };
+  const { lag, isLagComplete } = totalsOf(units);
+  return { known: lag, total: isLagComplete ? lag : null };
+}
+
+/** Returns what the list of groups gets from the node, for a page that has the units. */
+export function totalsOf(units) {
+  return {
+    unitCount: units.length,
+    unitsWithoutCommit: units.filter(({ recordsWithoutCommit }) => recordsWithoutCommit > 0).length,
+    lag: units.reduce((sum, { lag }) => sum + (lag ?? 0), 0),
+    isLagComplete: units.every(({ lag }) => lag !== null),
+    lagMs: units.reduce((longest, { lagMs }) => Math.max(longest, lagMs ?? 0), 0),
+    isLagMsComplete: units.every(hasTimeLag),
+  };
+}
+
+export function formatLag({ lag, isLagComplete, unitsWithoutCommit }) {
+  if (!isLagComplete) return lag === 0 ? "unknown" : `at least ${formatCount(lag)}`;
+  return formatCount(lag) + (unitsWithoutCommit === 0 ? "" : ` (no commit in ${formatNumberOf(unitsWithoutCommit, "partition")})`);
+}
+
+export function formatLagTime({ lagMs, isLagMsComplete }) {
+  if (lagMs === 0) return isLagMsComplete ? "none" : "unknown";
+  return `${isLagMsComplete ? "" : "at least "}${formatDuration(lagMs)}`;
 }
 
 export function formatTotalLag(units) {
-  const { known, total } = sumLag(units);
-  const withoutCommit = units.filter(({ recordsWithoutCommit }) => recordsWithoutCommit > 0).length;
-  if (total !== null)
-    return formatCount(total) + (withoutCommit === 0 ? "" : ` (no commit in ${formatNumberOf(withoutCommit, "partition")})`);
-  return known === 0 ? "unknown" : `at least ${formatCount(known)}`;
-}
-
-/** The age of the oldest unread record among the units that report one. */
-export function longestLagMs(units) {
-  return units.reduce((longest, { lagMs }) => Math.max(longest, lagMs ?? 0), 0);
+  return formatLag(totalsOf(units));
 }
 
 export function formatTimeLag(units) {
-  const longest = longestLagMs(units);
-  const isKnown = units.every(hasTimeLag);
-  if (longest === 0) return isKnown ? "none" : "unknown";
-  return `${isKnown ? "" : "at least "}${formatDuration(longest)}`;
+  return formatLagTime(totalsOf(units));
 }
 
 /** A node of 0.11.0 reports 0 for a partition without a commit, however old its records are. */

@@ -2,11 +2,10 @@
 import { element } from "../dom.js";
 import { formatCount } from "../format.js";
 import { makeCommandBox } from "../pages/command-box.js";
-import { makeDescribedList } from "../pages/described-list.js";
 import { makeNameSearch } from "../pages/name-search.js";
+import { makeSummaryList } from "../pages/summary-list.js";
 import { groupsHref } from "../routes.js";
-import { describeGroup, listGroups } from "./api.js";
-import { GROUP_COLUMNS, summarizeGroup } from "./summary.js";
+import { GROUP_COLUMNS } from "./summary.js";
 
 const COLUMNS = GROUP_COLUMNS.with(0, { ...GROUP_COLUMNS[0], listOrder: "Live groups first" });
 
@@ -14,11 +13,12 @@ export function showGroups(root, route, { signal, navigate }) {
   let current = route;
   const onSearch = (prefix) => navigate(groupsHref({ prefix, sort: current.sort }), { replace: true });
   const search = makeNameSearch("Names that begin with", "billing", onSearch, signal);
-  const list = makeDescribedList({
+  const list = makeSummaryList({
     noun: "group",
     columns: COLUMNS,
-    list: ({ prefix, cursor, limit }, request) => listGroups({ prefix, cursor, limit, order: "use", signal: request }),
-    describe: (name, request) => describeGroup(name, request).then((group) => group && summarizeGroup(group)),
+    path: "/pico/_groups",
+    queryOf: ({ prefix }) => ({ prefix, order: "use" }),
+    sortKeys: { members: "memberCount", time: "lagMs" },
     hrefOf: ({ prefix, cursor, sort }) => groupsHref({ prefix, cursor, sort }),
     statusText: listText,
     emptyState,

@@ -2,7 +2,7 @@
 import { element } from "../dom.js";
 import { formatCount, NO_VALUE } from "../format.js";
 import { groupHref } from "../routes.js";
-import { formatTimeLag, formatTotalLag, longestLagMs, sumLag } from "./lag.js";
+import { formatLag, formatLagTime, totalsOf } from "./lag.js";
 
 const STATES = {
   Empty: { label: "empty", color: "quiet" },
@@ -17,10 +17,13 @@ export function groupTags({ state, kind }) {
   return kind === "kafka" ? [stateTag, " ", element("span", { class: "tag" }, "Kafka")] : [stateTag];
 }
 
-/** Keeps what the columns show. A group may have thousands of units. */
+/** Turns a description into what the list of groups returns. */
 export function summarizeGroup({ state, kind, members, units }) {
-  const lags = { lag: sumLag(units).known, lagText: formatTotalLag(units), lagMs: longestLagMs(units), timeText: formatTimeLag(units) };
-  return { state, kind, memberCount: members.length, ...lags, ...(units.length === 0 && { lagText: NO_VALUE, timeText: NO_VALUE }) };
+  return { state, kind, memberCount: members.length, ...totalsOf(units) };
+}
+
+function lagCell(format) {
+  return ({ summary }) => (summary.unitCount === 0 ? NO_VALUE : format(summary));
 }
 
 export const GROUP_COLUMNS = [
@@ -38,6 +41,6 @@ export const GROUP_COLUMNS = [
     value: ({ summary }) => summary.memberCount,
     cell: ({ summary }) => formatCount(summary.memberCount),
   },
-  { key: "lag", label: "Lag", value: ({ summary }) => summary.lag, cell: ({ summary }) => summary.lagText },
-  { key: "time", label: "Time lag", value: ({ summary }) => summary.lagMs, cell: ({ summary }) => summary.timeText },
+  { key: "lag", label: "Lag", value: ({ summary }) => summary.lag, cell: lagCell(formatLag) },
+  { key: "time", label: "Time lag", value: ({ summary }) => summary.lagMs, cell: lagCell(formatLagTime) },
 ];

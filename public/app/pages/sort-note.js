@@ -2,30 +2,25 @@
 import { element, renderWhenChanged } from "../dom.js";
 import { formatClock, formatCount, formatNumberOf } from "../format.js";
 
-/** `show` takes `{ total, isCut, uncheckedCount, failedCount, readAtMs }`, or null. `readAtMs` is null while the list refreshes itself. */
-export function makeSortNote(noun, { onCheckAll, onRefresh }) {
+/** `show` takes the response's `sorted` with `isSorting` and `readAtMs`, or null. `readAtMs` is null while the list refreshes itself. */
+export function makeSortNote(noun, onRefresh) {
   const node = element("p", { class: "sort-note", role: "status", hidden: true });
-  const button = (label, onclick) => [" ", element("button", { type: "button", onclick }, label)];
   const show = (coverage) => {
     node.hidden = coverage === null;
     if (coverage === null) return;
-    const { isCut, uncheckedCount, failedCount, readAtMs } = coverage;
+    const { isCut, uncheckedCount, failedCount, isSorting, readAtMs } = coverage;
     node.toggleAttribute("data-incomplete", isCut || uncheckedCount > 0 || failedCount > 0);
     renderWhenChanged(node, coverage, () => [
       sentencesOf(noun, coverage).join(" "),
-      ...(uncheckedCount > 0 ? button("Check them too", onCheckAll) : []),
-      ...(readAtMs === null ? [] : button("Refresh", onRefresh)),
+      ...(readAtMs === null || isSorting ? [] : [" ", element("button", { type: "button", onclick: onRefresh }, "Refresh")]),
     ]);
   };
-  const showProgress = (checkedCount) => {
-    node.hidden = false;
-    renderWhenChanged(node, checkedCount, () => [`Sorting: ${formatNumberOf(checkedCount, noun)} checked so far…`]);
-  };
-  return { node, show, showProgress };
+  return { node, show };
 }
 
-function sentencesOf(noun, { total, isCut, uncheckedCount, failedCount, readAtMs }) {
+function sentencesOf(noun, { total, isCut, uncheckedCount, failedCount, isSorting, readAtMs }) {
   const all = formatNumberOf(total, noun);
+  if (isSorting) return [`Sorting: ${formatCount(uncheckedCount)} of ${all} have yet to be checked…`];
   const sentences = [];
   if (isCut) sentences.push(`Only the first ${all} are included, so search for a part of the list.`);
   if (uncheckedCount > 0)

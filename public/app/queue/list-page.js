@@ -5,10 +5,9 @@ import { element } from "../dom.js";
 import { formatCount, formatDuration, NO_VALUE } from "../format.js";
 import { nodeNowMs } from "../node-clock.js";
 import { makeCommandBox } from "../pages/command-box.js";
-import { makeDescribedList } from "../pages/described-list.js";
 import { makeNameSearch } from "../pages/name-search.js";
+import { makeSummaryList } from "../pages/summary-list.js";
 import { queueHref, queuesHref } from "../routes.js";
-import { describeQueue, listQueues } from "./api.js";
 import { openCreateQueueDialog } from "./dialogs/create.js";
 import { makeIdBox } from "./find/id-box.js";
 import { describePausedKeys } from "./key-limits.js";
@@ -18,7 +17,6 @@ const countColumn = (key, label) => ({
   key,
   label,
   value: ({ summary }) => summary[key],
-  atMost: ({ stored }) => stored?.records,
   cell: ({ summary }) => formatCount(summary[key]),
 });
 
@@ -32,7 +30,6 @@ export const COLUMNS = [
     key: "oldest",
     label: "Oldest",
     value: ({ summary }) => summary.oldestAgeMs,
-    atMost: ({ stored }) => (stored?.records === 0 ? 0 : undefined),
     cell: ({ summary }) => formatOldest(summary),
   },
 ];
@@ -67,11 +64,12 @@ export function showQueues(root, route, { feed, signal, navigate }) {
 
 function appendList(root, { signal, navigate }) {
   const removal = new AbortController();
-  const { nodes, update } = makeDescribedList({
+  const { nodes, update } = makeSummaryList({
     noun: "queue",
     columns: COLUMNS,
-    list: (wanted, request) => listQueues({ ...wanted, stored: storedFor(wanted.sort), signal: request }),
-    describe: describeQueue,
+    path: "/pico/_sys/queues",
+    queryOf: ({ prefix, search }) => ({ prefix, search }),
+    sortKeys: { oldest: "oldestAgeMs" },
     hrefOf: (wanted) => queuesHref({ prefix: wanted.prefix, search: wanted.search, cursor: wanted.cursor, sort: wanted.sort }),
     statusText,
     emptyState,
@@ -84,13 +82,6 @@ function appendList(root, { signal, navigate }) {
     for (const node of nodes) node.remove();
   };
   return { update, remove };
-}
-
-/** Returns which of a queue's streams bound the column of this order. */
-function storedFor(order) {
-  const key = order.replace(/^-/, "");
-  if (key === "" || key === "name") return null;
-  return key === "dead" ? "dead" : "all";
 }
 
 export function formatOldest({ oldestAgeMs }) {
@@ -111,6 +102,7 @@ function nameCell({ item, summary }) {
     summary.paused && tag("paused", "warn"),
     summary.pausedKeyCount > 0 && tag(describePausedKeys(summary), "warn"),
     summary.stalled && tag("stalled", "bad"),
+    summary.estimated && tag("estimated", "quiet"),
     lacksWorker(summary, nodeNowMs()) && tag("no worker", "warn"),
   ];
   return [link, ...tags.filter(Boolean).flat()];

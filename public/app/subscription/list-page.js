@@ -4,9 +4,8 @@ import { restrict } from "../auth/restrict.js";
 import { element } from "../dom.js";
 import { formatCount } from "../format.js";
 import { makeCommandBox } from "../pages/command-box.js";
-import { makeDescribedList } from "../pages/described-list.js";
+import { makeSummaryList } from "../pages/summary-list.js";
 import { subscriptionHref, subscriptionsHref } from "../routes.js";
-import { describeSubscription, listSubscriptions } from "./api.js";
 import { openCreateSubscriptionDialog } from "./create-dialog.js";
 import { statusTag, TYPE_NAMES } from "./page.js";
 
@@ -19,14 +18,12 @@ const COLUMNS = [
 ];
 
 export function showSubscriptions(root, route, { feed, signal, navigate }) {
-  const list = makeDescribedList({
+  const list = makeSummaryList({
     noun: "subscription",
     columns: COLUMNS,
-    list: ({ cursor, limit }, request) => listSubscriptions({ cursor, limit, signal: request }),
-    describe: async (name, request) => {
-      const found = await describeSubscription(name, 1, request);
-      return found && { status: found.status, type: found.type, linkCount: found.linkCount, lag: found.lag };
-    },
+    path: "/pico/_sys/subscriptions",
+    queryOf: () => ({}),
+    sortKeys: { state: "status", wakes: "type", links: "linkCount" },
     hrefOf: ({ cursor, sort }) => subscriptionsHref({ cursor, sort }),
     statusText: ({ items, next }, { cursor }) =>
       `Subscriptions: ${formatCount(items.length)}${cursor === "" && next === undefined ? "" : " on this page"}`,

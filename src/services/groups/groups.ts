@@ -5,12 +5,14 @@ import type { Random } from "../../lib/random.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import type { OwnerCallsDeps } from "../cluster/owner-calls.ts";
 import { findUnit, streamsOf, unitName, unitsOf } from "../cluster/units.ts";
 import type { JobOutputs } from "../readers/job-outputs.ts";
 import type { ReaderKind } from "../readers/reader.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { describeGroup, summarize } from "./catalog/describe.ts";
 import { GroupDirectory } from "./catalog/directory.ts";
+import { GroupSummaries } from "./catalog/summaries.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import { CHANGE_ALL, CONSUME, DESCRIBE, GroupLookup, newMemberId } from "./coordinator/lookup.ts";
 import type {
@@ -25,6 +27,7 @@ import type {
   GroupPage,
   GroupService,
   GroupsByUse,
+  GroupTotals,
   GroupUse,
   HeldUnits,
   JoinRequest,
@@ -42,7 +45,7 @@ import { resolveCommits } from "./offsets/offsets.ts";
 
 const FOLLOW_INTERVAL_MS = 30_000;
 
-export interface GroupsDeps extends GroupHostDeps {
+export interface GroupsDeps extends GroupHostDeps, Pick<OwnerCallsDeps, "router" | "holds" | "peers"> {
   readonly random: Random;
   readonly metadata: Metadata;
   readonly streams: StreamService;
@@ -58,6 +61,7 @@ export class Groups implements GroupService {
     private readonly deps: GroupsDeps,
     private readonly hosted = hostGroups(deps),
     private readonly lookup = new GroupLookup(deps, hosted.host),
+    private readonly summaries = new GroupSummaries(deps, hosted.host),
   ) {
     this.classic = new ClassicGroups(deps, lookup);
     this.consumer = new ConsumerGroups(deps, lookup);
@@ -83,11 +87,11 @@ export class Groups implements GroupService {
   }
 
   guardedBy(guard: GroupGuard): GroupService {
-    return new Groups(this.deps, this.hosted, this.lookup.guardedBy(guard));
+    return new Groups(this.deps, this.hosted, this.lookup.guardedBy(guard), this.summaries);
   }
 
   forClient(clientGone: AbortSignal): GroupService {
-    return new Groups(this.deps, this.hosted, this.lookup.forClient(clientGone));
+    return new Groups(this.deps, this.hosted, this.lookup.forClient(clientGone), this.summaries);
   }
 
   async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<JoinResponse> {
@@ -165,6 +169,10 @@ export class Groups implements GroupService {
     if (options.stream !== undefined && unitsOf(metadata.view, options.stream, new Map()).length === 0) await refreshView(metadata);
     const coordinator = await this.lookup.require(group, options.stream === undefined ? DESCRIBE : CONSUME);
     return describeGroup(this.deps, coordinator, options, (name) => this.lookup.shows(name));
+  }
+
+  totals(group: string): Promise<GroupTotals> {
+    return this.summaries.read(group, this.lookup.guard);
   }
 
   async deleteOffsets(group: string, name: string): Promise<number> {

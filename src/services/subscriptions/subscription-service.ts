@@ -94,6 +94,12 @@ export interface SubscriptionDescription extends LinkPage {
   readonly failure: DeliveryFailure | null;
 }
 
+/** What a list shows of a subscription. */
+export interface SubscriptionSummary extends Pick<LinkTotals, "linkCount" | "lag"> {
+  readonly status: "active" | "failed";
+  readonly type: Delivery["type"];
+}
+
 /** Identifies the wake that a worker's request is for. */
 export interface WakeClaim {
   readonly wakeId: string;
@@ -131,6 +137,8 @@ export interface SubscriptionService {
     page?: LinkPageRequest,
   ): Promise<SubscriptionDescription & { readonly isNew: boolean }>;
   describe(name: SubscriptionName, page?: LinkPageRequest): Promise<SubscriptionDescription>;
+  /** Unlike `describe`, it works on any node. */
+  summarize(name: SubscriptionName): Promise<SubscriptionSummary>;
   /**
    * Keeps the cursors and any lease. A wake that has not been delivered goes to the new URL at once. Like each call with `clientGone`, it
    * throws `unavailable` if that aborts while the call waits, for example for the subscription to be loaded.

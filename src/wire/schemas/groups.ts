@@ -1,5 +1,6 @@
 /** The responses of the routes under `/_groups`. The routes take their types from them. */
 import { Type as t } from "@sinclair/typebox";
+import { summaryFields } from "./lists.ts";
 import { Count, Nullable, OneOf } from "./parts.ts";
 
 const Text = (description: string) => t.String({ description });
@@ -101,9 +102,25 @@ export const Group = t.Object(
   { $id: "Group" },
 );
 
+export const GroupSummary = t.Object(
+  {
+    state: Group.properties.state,
+    kind: Group.properties.kind,
+    memberCount: Count("Its members"),
+    unitCount: Count("Its units that the token covers. The other fields count only those too"),
+    unitsWithoutCommit: Count("The units that have records, and in which a Kafka group has no commit"),
+    lag: Count("The sum of the units' known lags"),
+    isLagComplete: t.Boolean({ description: "Whether the lag of every unit is known" }),
+    lagMs: Count("The longest of the units' known lags in time"),
+    isLagMsComplete: t.Boolean({ description: "Whether the lag in time of every unit is known" }),
+  },
+  { description: "The totals of a group" },
+);
+
 export const GroupList = t.Object(
   {
     items: Texts("Names of groups, in byte order unless another was asked for"),
+    ...summaryFields(GroupSummary),
     next: t.Optional(Text("The `cursor` of the next page; absent on the last")),
   },
   { $id: "GroupList" },

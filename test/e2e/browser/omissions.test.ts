@@ -106,17 +106,16 @@ describeInBrowser("what the dashboard leaves out", () => {
     await call("PUT", "/_sys/queues/pay", settings);
     const { ref } = await call("POST", "/_sys/queues/pay/messages", { id: "order-8", body: "job" });
     await visit(`#/queues?id=${ref.replace("-0-0-", "-0-9-")}`);
-    dashboard.expectFailures(/status of 404 .*\/messages\//);
     await page.getByRole("heading", { name: "No job found" }).waitFor();
 
-    const doubt = { status: 404, headers: { "pico-subcode": "job_in_doubt" }, json: { error: "not_found" } };
-    await page.route(/\/messages\//, (route) => route.fulfill(doubt));
+    const doubt = { items: ["pay"], lookups: [{ job: { ref, state: "done", isInDoubt: true } }] };
+    await page.route(/jobId=/, (route) => route.fulfill({ json: doubt }));
     for (const id of [ref, "order-8"]) {
       await visit(`#/queues?id=${id}`);
       await page.getByRole("heading", { name: `Jobs with the id ${id}` }).waitFor();
       await page.locator(".id-matches", { hasText: "pay In doubt" }).waitFor();
     }
-    await page.unroute(/\/messages\//);
+    await page.unroute(/jobId=/);
 
     const { messages } = await call("POST", "/_sys/queues/pay/receive", { max: 1 });
     await call("POST", "/_sys/queues/pay/settle", { ack: [messages[0].receipt] });

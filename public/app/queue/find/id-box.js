@@ -1,14 +1,10 @@
 /** The box above the list of queues that finds a job's id in any of them. The id is in the route, and its results replace the list. */
 import { element, ignoringRepeats, renderWhenChanged, setText, textInput } from "../../dom.js";
-import { formatNumberOf } from "../../format.js";
 import { queuesHref } from "../../routes.js";
 import { typedText } from "../../typed-values.js";
 import { onlyIdOf } from "../search/query-parser.js";
 import { hrefOfMatch, isComplete, resultNodes } from "./id-results.js";
 import { IdSearch } from "./id-search.js";
-
-/** How many queues are asked before the user has to ask for the rest. */
-const FIRST_QUEUES = 100;
 
 export function makeIdBox({ feed, signal, navigate }) {
   let route = null;
@@ -31,7 +27,7 @@ export function makeIdBox({ feed, signal, navigate }) {
     element("button", { type: "submit" }, "Find in all queues"),
   );
   const content = element("div", { class: "panel-column" });
-  const onclick = ignoringRepeats(() => (search.isRunning ? search.stop() : void search.run(Number.POSITIVE_INFINITY)));
+  const onclick = ignoringRepeats(() => (search.isRunning ? search.stop() : void search.run()));
   const button = element("button", { type: "button", onclick });
   const back = element("a", {}, "Back to the list");
   const results = element("section", { class: "panel id-results", "aria-label": "Jobs with this id", hidden: true }, content);
@@ -39,19 +35,19 @@ export function makeIdBox({ feed, signal, navigate }) {
 
   const render = () => {
     if (search === null) return;
-    const { matches, gaps, pending, isRunning, error } = search;
-    const key = [route, matches, gaps.length, pending?.size, isRunning, error?.message];
+    const { matches, gaps, lookups, hasMore, isRunning, error } = search;
+    const key = [route, matches, gaps, lookups.size, hasMore, isRunning, error?.message];
     renderWhenChanged(content, key, () => resultNodes(search, limitsOf(route, feed)));
-    button.hidden = !isRunning && pending?.size === 0;
+    button.hidden = !hasMore;
     if (isRunning) setText(button, "Stop");
-    else setText(button, pending === null ? "Try again" : `Search ${formatNumberOf(pending.size, "more queue")}`);
+    else setText(button, error === null ? "Search the other queues" : "Try again");
   };
   const start = async (opensMatch) => {
     const started = new IdSearch(route.id, filterOf(route), render);
     search = started;
-    await started.run(FIRST_QUEUES);
+    await started.run();
     const isOnlyMatch = started.matches.length === 1 && isComplete(started);
-    if (opensMatch && isOnlyMatch && search === started && !signal.aborted) navigate(hrefOfMatch(started.id, started.matches[0]));
+    if (opensMatch && isOnlyMatch && search === started && !signal.aborted) navigate(hrefOfMatch(started.matches[0]));
   };
   const update = (wanted) => {
     // One step in the history reports the route twice.

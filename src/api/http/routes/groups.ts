@@ -5,18 +5,18 @@ import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import { type GroupFilter, type GroupService, groupStreamName, type KnownStreams } from "../../../services/groups/core/group-service.ts";
+import { type GroupService, groupStreamName } from "../../../services/groups/core/group-service.ts";
 import { GroupAccess, type GroupAction } from "../../../services/groups/group-access.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
-import { Assignment, DeletedOffsets, Group, GroupList, Joined, Offsets } from "../../../wire/schemas/groups.ts";
+import { Assignment, DeletedOffsets, Group, Joined, Offsets } from "../../../wire/schemas/groups.ts";
 import { Expecting } from "../../../wire/schemas/read-value.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { allowedWaitMs } from "../live/brief-wait.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, Offset, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
-import { decodeSegment, encodeCursor, listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
+import { decodeSegment, parseNameSegment } from "./framework/parameters.ts";
 import { ifBodyHas } from "./framework/repeats.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 import { assignmentDocument, Commit, groupDocument, Heartbeat, Join, SESSION_MS_DEFAULT } from "./group-documents.ts";
@@ -32,7 +32,7 @@ const GROUP = {
   units: [{ unit: "/jobs", memberId: MEMBER_ID, position: 2, nextSeq: 3, lag: 1, blockedBy: [] }],
 };
 
-const FAMILY = {
+export const FAMILY = {
   listeners: ["pico"],
   tag: "Consumer groups",
   bodyBytesMax: MIB,
@@ -58,7 +58,7 @@ const FAMILY = {
   },
 } as const;
 
-const ANY_NODE = {
+export const ANY_NODE = {
   400: invalid('group name "%ff" has a malformed percent escape'),
   500: failure("Internal error; a change may or may not have taken effect", "unknown_outcome", "the node stopped"),
   503: failure("The coordinator is moving or being recovered; retry", "coordinator_unavailable", "this node is stopping", RETRY_AFTER),
@@ -106,57 +106,6 @@ function scopeOf(
   access.groupName(params.group);
   const unitName = (given: string) => access.unitName(given, (name) => context.subscriptions.isNameTaken(name));
   return { access, groups: access.restrict(context.groups.forClient(exchange.request.signal)), unitName };
-}
-
-const list = route({
-  method: "GET",
-  path: "/_groups",
-  permission: requireViewOfConsumers,
-  summary: "List groups",
-  description: "Returns one page of the groups that the token may describe. Any node can respond.",
-  query: {
-    prefix: { description: "Only names that begin with this text.", schema: t.String() },
-    stream: { description: "Leaves out the groups that are known not to read this stream or topic.", schema: t.String() },
-    order: {
-      description:
-        "`use` puts the live groups first, and last those that were used only briefly or long ago. A group whose use changes between two pages may be repeated or missed.",
-      schema: Expecting("use, or absent", t.String({ pattern: "^(use)?$" })),
-    },
-    ...listQuery("Names", Expecting("a whole number in plain digits", t.String({ pattern: "^\\+?[0-9]*$" }))),
-  },
-  responses: { ...ANY_NODE, 200: { description: "A page", schema: GroupList, example: { items: ["workers"] } } },
-  async handle({ context, exchange: { grant }, query }) {
-    const { prefix: given = "", stream, order, ...paging } = query();
-    const { after, limit } = readListPage(paging);
-    const access = new GroupAccess(grant);
-    const named = access.listFilter(given);
-    const filter = stream === undefined ? named : onlyReadersOf(grant?.resolve(stream) ?? stream, named);
-    if (order === "use") return listByUse(context.groups, access, filter, readRank(after), limit);
-    const page = await context.groups.list(filter, after === null ? null : (grant?.resolve(after) ?? after), limit);
-    const names = page.groups.map((name) => access.listedName(name));
-    return listDocument(names, page.hasMore);
-  },
-});
-
-function onlyReadersOf(stream: string, { prefix, accepts }: GroupFilter): GroupFilter {
-  const mayRead = ({ names, othersPrefix }: KnownStreams): boolean =>
-    names.includes(stream) || (othersPrefix !== null && stream.startsWith(othersPrefix));
-  return { prefix, accepts: (group, streams) => mayRead(streams) && (accepts?.(group, streams) ?? true) };
-}
-
-/** A cursor in the order of use is the number of groups on the earlier pages. */
-function readRank(after: string | null): number {
-  if (after === null) return 0;
-  if (/^\d{1,9}$/.test(after)) return Number(after);
-  throw invalidField("parameter", "cursor", "the next field of the previous response with order=use", encodeCursor(after));
-}
-
-async function listByUse(groups: GroupService, access: GroupAccess, filter: GroupFilter, from: number, limit: number) {
-  const { live, idle } = await groups.byUse(filter);
-  const listed = [...live, ...idle];
-  const to = from + limit;
-  const items = listed.slice(from, to).map((name) => access.listedName(name));
-  return to < listed.length ? { items, next: encodeCursor(String(to)) } : { items };
 }
 
 const describe = route({
@@ -409,5 +358,5 @@ export const SYSTEM_GROUP_ROUTES: RouteFamily = { ...SYSTEM_FAMILY, routes: [del
 
 export const GROUP_ROUTES: RouteFamily = {
   ...FAMILY,
-  routes: [list, describe, remove, join, assignment, leave, heartbeat, offsets, commit],
+  routes: [describe, remove, join, assignment, leave, heartbeat, offsets, commit],
 };

@@ -9,9 +9,11 @@ import {
   type LinkPageRequest,
   type SubscriptionDescription,
   type SubscriptionName,
+  type SubscriptionSummary,
   subscriptionStreamName,
 } from "../../../services/subscriptions/subscription-service.ts";
-import type { Document } from "../../../wire/schemas/parts.ts";
+import { summaryFields } from "../../../wire/schemas/lists.ts";
+import { Count, type Document, OneOf } from "../../../wire/schemas/parts.ts";
 import { checkStreamName } from "../../../wire/stream-name.ts";
 import type { Check } from "../access/permissions.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
@@ -19,6 +21,15 @@ import type { Call } from "./framework/call.ts";
 import { failure, invalid, REDIRECT } from "./framework/operation-spec.ts";
 import { encodeCursor, listDocument, listQuery, type QueryValues, readListPage } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
+import {
+  estimateByName,
+  readSort,
+  readSortedPage,
+  SORTED_ITEMS_MAX,
+  SUMMARIES_MAX,
+  summarizeEach,
+  summaryQuery,
+} from "./lists/summary-list.ts";
 import { NewSubscription, SubscriptionChange, SubscriptionPage, subscriptionDocument } from "./subscription-documents.ts";
 import { readConfig, readWebhookUrl, subscriptionAct } from "./subscription-requests.ts";
 import { CONFIG, FAMILY as PROTOCOL_FAMILY, requireRoot, SUBSCRIPTION } from "./subscriptions.ts";
@@ -46,8 +57,18 @@ const PAGE_QUERY = {
   },
 };
 
+const SORT_KEYS = ["id", "status", "type", "linkCount", "lag"] as const;
+
+const Summary = t.Object({
+  status: OneOf(["active", "failed"], "Whether its wakes are delivered"),
+  type: OneOf(["webhook", "pull-wake"], "How it wakes its worker"),
+  linkCount: Count("The streams that it follows"),
+  lag: Count("Their unprocessed records"),
+});
+
 const AllSubscriptions = t.Object({
   items: t.Array(t.Object({ root: t.String({ description: "The path before `/__ds`, which may be empty" }), id: t.String() })),
+  ...summaryFields(Summary),
   next: t.Optional(t.String({ description: "The `cursor` of the next page" })),
 });
 
@@ -113,20 +134,32 @@ const list = route({
   },
   summary: "List the subscriptions of all roots",
   description: "Returns one page of those whose root the token covers. Any node can respond.",
-  query: listQuery("Subscriptions", t.String()),
+  query: { ...summaryQuery(SORT_KEYS), ...listQuery("Subscriptions", t.String()) },
   responses: {
     200: { description: "A page", schema: AllSubscriptions, example: { items: [{ root: "", id: "indexer" }] } },
     400: invalid("parameter cursor must be the next field of the previous response; it is x"),
   },
-  async handle({ context, exchange: { grant }, query }) {
-    const { after, limit } = readListPage(query());
-    const found = await context.subscriptions.listAll(
-      after,
-      limit + 1,
-      ({ root }) => grant === null || mayViewConsumersUnder(grant, `${root}/`),
-    );
+  async handle({ context: { clock, subscriptions }, exchange: { grant, request }, query }) {
+    const page = readListPage(query());
+    const isListed = ({ root }: SubscriptionName) => grant === null || mayViewConsumersUnder(grant, `${root}/`);
+    const summarize = (name: SubscriptionName) => subscriptions.summarize(name);
+    const sort = readSort(SORT_KEYS, query(), page);
+    if (sort !== null) {
+      const { key } = sort;
+      const sorted = {
+        items: await subscriptions.listAll(null, SORTED_ITEMS_MAX + 1, isListed),
+        summarize,
+        sortValueOf: (summary: SubscriptionSummary, { id }: SubscriptionName) => (key === "id" ? id : summary[key]),
+        estimate: key === "id" ? estimateByName(({ id }: SubscriptionName) => id) : undefined,
+      };
+      return readSortedPage(clock, sorted, sort, request.signal);
+    }
+    const hasSummaries = query().summaries === "true";
+    const limit = hasSummaries ? Math.min(page.limit, SUMMARIES_MAX) : page.limit;
+    const found = await subscriptions.listAll(page.after, limit + 1, isListed);
     const items = found.slice(0, limit);
-    return { ...listDocument(items.map(subscriptionStreamName), found.length > limit), items };
+    const rows = hasSummaries && { rows: await summarizeEach(clock, items, summarize) };
+    return { ...listDocument(items.map(subscriptionStreamName), found.length > limit), items, ...rows };
   },
 });
 

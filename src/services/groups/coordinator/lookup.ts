@@ -31,7 +31,7 @@ export class GroupLookup {
   constructor(
     private readonly deps: LookupDeps,
     private readonly host: CoordinatorHost<Coordinator>,
-    private readonly guard: GroupGuard | null = null,
+    readonly guard: GroupGuard | null = null,
     private readonly clientGone?: AbortSignal,
   ) {}
 
@@ -136,7 +136,7 @@ export class GroupLookup {
   }
 }
 
-function toGuardedGroup(coordinator: Coordinator, use: GroupUse): GuardedGroup {
+export function toGuardedGroup(coordinator: Coordinator, use: GroupUse): GuardedGroup {
   const streams = coordinator.streamNames();
   const instanceId = use.kind === "join" ? use.instanceId : null;
   return {

@@ -155,6 +155,19 @@ export interface GroupDescription {
   readonly units: readonly UnitDescription[];
 }
 
+/** A description with its members and units added up. */
+export interface GroupTotals extends Pick<GroupDescription, "kind" | "state"> {
+  readonly memberCount: number;
+  readonly unitCount: number;
+  /** The units that have records, and in which a Kafka group has no commit. */
+  readonly unitsWithoutCommit: number;
+  /** The sum and the maximum of the lags that are known, and whether those are all. */
+  readonly lag: number;
+  readonly isLagComplete: boolean;
+  readonly lagMs: number;
+  readonly isLagMsComplete: boolean;
+}
+
 export interface DescribeOptions {
   /** Describes only the units of this stream or topic. */
   readonly stream?: string | undefined;
@@ -344,6 +357,8 @@ export interface GroupService {
   /** Returns the offsets by unit. `names` are streams, topics or units; none means all. An unknown group has no offsets. */
   offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>>;
   describe(group: string, options?: DescribeOptions): Promise<GroupDescription>;
+  /** Unlike `describe`, it works on any node. */
+  totals(group: string): Promise<GroupTotals>;
   /**
    * Makes the group forget a stream or topic, with the offsets of all its units, and returns how many offsets those were. An unknown group
    * has none. Throws `conflict` while a member subscribes to it.

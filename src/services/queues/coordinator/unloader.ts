@@ -29,6 +29,8 @@ interface UnloaderDeps {
 
 export class Unloader implements Unloadable {
   readonly loadMs: number;
+  /** Monotonic. */
+  readonly #loadedAtMs: number;
   /** The monotonic time at which the latest request began. */
   #lastUsedMs: number;
   /** Until this monotonic time, a delete of the queue is in progress. */
@@ -45,7 +47,8 @@ export class Unloader implements Unloadable {
     private readonly core: Core,
     private readonly deps: UnloaderDeps,
   ) {
-    this.#lastUsedMs = core.context.clock.monotonicMs();
+    this.#loadedAtMs = core.context.clock.monotonicMs();
+    this.#lastUsedMs = this.#loadedAtMs;
     this.loadMs = deps.loaded.loadMs;
     this.#graceEndMs = deps.loaded.hadOverdueLease ? core.context.state.entries.firstLeaseEndMs : 0;
   }
@@ -125,6 +128,17 @@ export class Unloader implements Unloadable {
     this.#unloading ??= sleep(context.clock, LEAVE_MS_MAX, this.ended).then(() => {
       this.#unloading = null;
     });
+  }
+
+  /**
+   * Ends a coordinator that was loaded only for a brief look, without waiting until it counts as idle. As after an idle one, nothing stays
+   * in memory. It does nothing if the queue has a worker or any work.
+   */
+  endIfLoadedWithin(withinMs: number): void {
+    const { context, receivers } = this.core;
+    const isJustLoaded = context.clock.monotonicMs() - this.#loadedAtMs <= withinMs;
+    const isNeeded = receivers.activity.lastReceiveAtMs !== null || this.unloadOrder !== "first" || this.deps.tasks.some("isRunning");
+    if (isJustLoaded && !isNeeded && this.#canUnloadNow) this.deps.end();
   }
 
   get #canUnloadNow(): boolean {

@@ -1,19 +1,20 @@
 /**
- * Bounds the jobs of queues without loading any. Every unfinished or dead job is a record of the queue's source or of its stream of dead
- * letters, and the owners of those streams know their tails. A caller can then ask only the queues that may have what it looks for.
+ * Bounds the jobs of queues without loading any. Every unfinished or dead job is a record of the queue's source, of its private jobs or of
+ * its dead letters, and the owners of those streams know their tails. A caller can then ask only the queues that may have what it looks for.
  */
-import { type Clock, settlesWithin } from "../../../lib/clock.ts";
-import { liveEntry } from "../../../metadata/live-entry.ts";
-import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { recordsMaxBelow } from "../../../metadata/state/thinned-base.ts";
-import type { View } from "../../../metadata/state/view.ts";
-import { defaultDeadLetters } from "../../../wire/queue-settings.ts";
-import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
-import { streamsOf } from "../../cluster/units.ts";
-import type { TailSummary } from "../../streams/service/peek.ts";
-import { recordedDeadLettersOf, sourceOfQueue } from "../definitions/directory.ts";
-import type { QueueAccess } from "../definitions/queue-access.ts";
-import { queueStreamName, type StoredRecords, type StoredScope } from "../definitions/queue-service.ts";
+import { type Clock, settlesWithin } from "../../../../lib/clock.ts";
+import { liveEntry } from "../../../../metadata/live-entry.ts";
+import type { StreamEntry } from "../../../../metadata/state/entries.ts";
+import { recordsMaxBelow } from "../../../../metadata/state/thinned-base.ts";
+import type { View } from "../../../../metadata/state/view.ts";
+import { defaultDeadLetters } from "../../../../wire/queue-settings.ts";
+import type { ClusterStreams } from "../../../cluster/cluster-streams.ts";
+import { streamsOf } from "../../../cluster/units.ts";
+import type { TailSummary } from "../../../streams/service/peek.ts";
+import { recordedDeadLettersOf, sourceOfQueue } from "../../definitions/directory.ts";
+import { privateStreamName } from "../../definitions/private-jobs.ts";
+import type { QueueAccess } from "../../definitions/queue-access.ts";
+import { queueStreamName, type StoredRecords, type StoredScope } from "../../definitions/queue-service.ts";
 
 /** After this time, the queues whose streams' owners have not responded count as unknown. */
 const TAILS_WAIT_MS = 3000;
@@ -42,7 +43,7 @@ export async function countStoredRecords(
 }
 
 /** Returns null if the dead letters are in a stream that the token does not cover, which other tenants may share. */
-function streamsWithJobs(view: View, access: QueueAccess, hidden: StreamEntry, scope: StoredScope): StreamEntry[] | null {
+export function streamsWithJobs(view: View, access: QueueAccess, hidden: StreamEntry, scope: StoredScope): StreamEntry[] | null {
   const source = sourceOfQueue(hidden);
   // The first dead letters are stored before their stream is recorded, so the default one always counts.
   const names = new Set([defaultDeadLetters(source)]);
@@ -51,11 +52,11 @@ function streamsWithJobs(view: View, access: QueueAccess, hidden: StreamEntry, s
     if (!access.coversStream(recorded)) return null;
     names.add(recorded);
   }
-  if (scope === "all") names.add(source);
+  if (scope === "all") names.add(source).add(privateStreamName(hidden.streamId));
   return [...names].flatMap((name) => streamsOf(view, name));
 }
 
-async function peekInTime({ clock, cluster }: StoredRecordsDeps, streamIds: readonly number[]): Promise<Map<number, TailSummary>> {
+export async function peekInTime({ clock, cluster }: StoredRecordsDeps, streamIds: readonly number[]): Promise<Map<number, TailSummary>> {
   const tails = new Map<number, TailSummary>();
   const peekAtOwner = async (parts: readonly { readonly streamId: number }[]): Promise<void> => {
     for (const [streamId, tail] of await cluster.peek(parts.map((part) => part.streamId))) tails.set(streamId, tail);
