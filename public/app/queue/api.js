@@ -11,9 +11,9 @@ export const LISTED_KEYS_MAX = 100;
 const CHANGES_MAX = 10_000;
 const WITHHELD_PER_REQUEST_MAX = 1000;
 
-/** Returns one page of names as `{ items, stored?, next? }`. */
-export async function listQueues({ prefix, search = "", stream, stored, cursor, limit, signal }) {
-  return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, stream, stored, cursor, limit }), { signal })).value;
+/** Returns one page of names as `{ items, next? }`. */
+export async function listQueues({ prefix, search = "", stream, cursor, limit, signal }) {
+  return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, stream, cursor, limit }), { signal })).value;
 }
 
 /** Returns the settings and the counts, or null if the queue does not exist. */

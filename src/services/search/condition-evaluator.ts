@@ -3,8 +3,8 @@ import { unquote } from "../../lib/encoding/json-text.ts";
 import { isBlank } from "../values/column-values.ts";
 import { FieldFinder, type FieldValues, type PathStep } from "../values/field-finder.ts";
 import { BodyLayouts, type LayoutMatch } from "./body-layouts.ts";
+import type { Condition, Operator } from "./condition.ts";
 import { compileComparison, type Misfit, type SingleCondition } from "./condition-order.ts";
-import type { Condition, Operator } from "./condition-parser.ts";
 import { compileContains } from "./text-folding.ts";
 
 const INDEX = /^(?:0|[1-9]\d{0,8})$/;

@@ -4,7 +4,7 @@ import { parseEpoch, parseTimeText } from "../../wire/time-parser.ts";
 import { toBoolean } from "../values/column-values.ts";
 import { commonTime } from "../values/common-values.ts";
 import { compareDigits, compareNumbers, compareTexts, compareWithinMicrosecond, numberOf } from "../values/value-order.ts";
-import type { Operand, Operator } from "./condition-parser.ts";
+import type { Operand, Operator } from "./condition.ts";
 
 /** A number as people type it, such as `.5` or `5.`, or paste it, with a typographic minus. */
 const TYPED_NUMBER = /^([+\u2212\u2013-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(e[+-]?\d+)?$/i;

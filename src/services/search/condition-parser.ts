@@ -5,22 +5,8 @@
 import { PicoError } from "../../lib/errors.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import type { PathStep } from "../values/field-finder.ts";
+import type { Condition, Operand, Operator } from "./condition.ts";
 import { compileComparison } from "./condition-order.ts";
-
-export type Operator = "=" | "!=" | "<" | "<=" | ">" | ">=" | "~";
-
-export interface Operand {
-  /** Without its quotes. */
-  readonly value: string;
-  readonly isQuoted: boolean;
-}
-
-export interface Condition {
-  readonly steps: readonly PathStep[];
-  readonly operator: Operator;
-  /** Only a list has more than one. `in` has the operator `=`, and `not in` has `!=`. */
-  readonly operands: readonly Operand[];
-}
 
 const STRING = String.raw`"(?:[^"\\]|\\.)*"`;
 const PATH = String.raw`(?:\.[^\s.[\]=!<>~"]+|\.${STRING}|\.?\[\d+\])+`;
