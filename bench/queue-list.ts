@@ -118,7 +118,7 @@ async function measure(): Promise<void> {
         const cpuSeconds = server.cpuSeconds();
         const startedMs = performance.now();
         await page.evaluate(`location.hash = ${JSON.stringify(visit.hash)}`);
-        await page.waitForFunction(`document.body.textContent.includes(${JSON.stringify(visit.shows)})`, null, { polling: POLL_MS });
+        await untilShown(page, visit.shows);
         const figures = [requestCount, performance.now() - startedMs, (server.cpuSeconds() - cpuSeconds) * 1000];
         await checkRows(page, visit);
         const { queues } = await send("GET", `${admin}/admin/memory`);
@@ -131,6 +131,14 @@ async function measure(): Promise<void> {
     await browser.close();
     await server?.kill();
   }
+}
+
+/** It polls in the page, because a locator's retries come up to half a second apart. */
+async function untilShown(page: Page, text: string): Promise<void> {
+  await page.evaluate(`new Promise((resolve, reject) => {
+    setInterval(() => document.body.textContent.includes(${JSON.stringify(text)}) && resolve(), ${POLL_MS});
+    setTimeout(() => reject(new Error("the page is still not complete: " + document.body.innerText.slice(-300))), ${PAGE_MS_MAX});
+  })`);
 }
 
 async function checkRows(page: Page, { firstDead }: Visit): Promise<void> {

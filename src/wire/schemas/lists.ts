@@ -13,7 +13,7 @@ export const SortCoverage = t.Object(
 );
 
 export function summaryFields<Summary extends TSchema>(summary: Summary) {
-  const row = t.Object({ summary: t.Optional(summary), problem: t.Optional(t.String({ description: "Why there is no `summary`" })) });
+  const row = t.Union([t.Object({ summary }), t.Object({ problem: t.String({ description: "Why there is no summary" }) })]);
   return {
     rows: t.Optional(t.Array(row, { description: "With `summaries` or `sort`, an entry for each of `items`" })),
     sorted: t.Optional(SortCoverage),
