@@ -110,9 +110,18 @@ export class ReadPlanner {
       const planned = plan.get(object) ?? new Map<number, IndexEntry>();
       plan.set(object, planned);
       bytes += lengthOf(entries.filter(({ position }) => !planned.has(position)));
-      if (this.deps.objects.isPoolable(entries)) continue;
+      if (this.#willBePooled(entries)) continue;
       for (const entry of entries) planned.set(entry.position, entry);
     }
     return bytes;
+  }
+
+  /**
+   * A stream shares its first and last blocks with its neighbours, whose plans may cache them. If the rest is then too little for pooled
+   * memory, leaving it out would only split a large request into three.
+   */
+  #willBePooled(entries: readonly IndexEntry[]): boolean {
+    const { objects } = this.deps;
+    return objects.isPoolable(entries) && objects.isPoolable(entries.slice(1, -1));
   }
 }

@@ -12,13 +12,14 @@ import { RawConsumer } from "./raw-consumer.ts";
 const PARTITIONS = 64;
 const UPLOADS = 2;
 
-/** Each upload has one record of every partition. The node has restarted since, and opened the partitions. */
-async function start(group: NodeGroup, usesSession = true) {
+/** Each upload has `recordCount` records of every partition. The node has restarted since, and opened the partitions. */
+async function start(group: NodeGroup, usesSession = true, recordCount = 1) {
   const first = await group.start(1);
   const partitions = await createTopics(first, PARTITIONS);
   for (let upload = 0; upload < UPLOADS; upload++) {
     const record = () => ({ key: null, headers: [], body: crypto.getRandomValues(new Uint8Array(40 * KIB)) });
-    await Promise.all(partitions.map(({ topic }) => append(first, `/${topic}`, "", { records: [record()] })));
+    const records = () => Array.from({ length: recordCount }, record);
+    await Promise.all(partitions.map(({ topic }) => append(first, `/${topic}`, "", { records: records() })));
     await settled(first.engine.uploadNow());
   }
   const stopping = first.stop();
@@ -46,6 +47,16 @@ test.each([true, false])("neighbours share requests, and little more is read tha
   await readToEnd(consumer);
   expect(readBytes()).toBeLessThan(1.1 * consumer.receivedBytes);
   expect(calls.length).toBeLessThan(PARTITIONS / 4);
+});
+
+test("neighbours in a local store share requests too, if each has little more than the blocks that it shares", async () => {
+  const store = Object.assign(new FaultyStore(), { isLocal: true });
+  using group = new NodeGroup(() => store);
+  const recordCount = 4;
+  const { consumer } = await start(group, true, recordCount);
+  const { calls } = spyOn(store, "read").mock;
+  while (consumer.offsetCount < PARTITIONS * UPLOADS * recordCount) await consumer.poll();
+  expect(calls.length).toBeLessThan(PARTITIONS);
 });
 
 test("a fetch does not outlast its client while the store hangs, and loses nothing", async () => {
