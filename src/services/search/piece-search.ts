@@ -57,23 +57,40 @@ export function compileSearchChoice(text: string): (bytes: Uint8Array, start: nu
   const piece = pieceOf(fold(text));
   const plainSearch = compilePlainSearch(piece);
   if (piece === "") return () => plainSearch;
+  // The native search is many times faster, but cannot ignore case.
+  const hasCaselessRun = compileIncludes([longestOf(piece.split(/[a-z]/))]);
+  const hasAnyEscape = compileIncludes(["\\u"]);
+  // A search is compiled for each page, and most pages need neither of these.
+  let otherSpellings: OtherSpellings | undefined;
   let anySearch: PieceSearch | undefined;
+  const spellings = (): OtherSpellings => {
+    otherSpellings ??= compileOtherSpellings(piece);
+    return otherSpellings;
+  };
+  return (bytes, start, end) => {
+    const buffer = bufferOf(bytes, start, end);
+    const isPlain = (isAscii(buffer) || !spellings().hasLetter(buffer)) && !(hasAnyEscape(buffer) && spellings().hasEscape(buffer));
+    if (isPlain) return hasCaselessRun(buffer) && plainSearch(bytes, start, end) ? plainSearch : findsNothing;
+    anySearch ??= compileAnySearch(piece);
+    return anySearch;
+  };
+}
+
+/** Whether bytes have a letter or an escape with which the piece might be spelled. */
+interface OtherSpellings {
+  readonly hasLetter: (buffer: Buffer) => boolean;
+  readonly hasEscape: (buffer: Buffer) => boolean;
+}
+
+function compileOtherSpellings(piece: string): OtherSpellings {
   const characters = [...new Set(piece + piece.toUpperCase())];
   const letters = characters.flatMap((character) => SPELLINGS_OF_ASCII[character] ?? []).map((letter) => letter.slice(-1));
   const ligatures = ligaturesFor(piece);
   // Without their last digit, few escapes have to be looked for, and those of most other letters still differ.
   const escapes = [...characters, ...letters, ...ligatures].map((character) => escapeUnit(character).slice("\\u".length, -1));
-  const hasLetter = compileIncludes(ligatures.length === 0 ? letters : [...letters, LIGATURE_START]);
-  // The native search is many times faster, but cannot ignore case.
-  const hasCaselessRun = compileIncludes([longestOf(piece.split(/[a-z]/))]);
-  const hasAnyEscape = compileIncludes(["\\u"]);
-  const hasEscape = compileIncludes(escapes.flatMap((digits) => [`\\u${digits}`, `\\u${digits.toUpperCase()}`]));
-  return (bytes, start, end) => {
-    const buffer = bufferOf(bytes, start, end);
-    const isPlain = (isAscii(buffer) || !hasLetter(buffer)) && !(hasAnyEscape(buffer) && hasEscape(buffer));
-    if (isPlain) return hasCaselessRun(buffer) && plainSearch(bytes, start, end) ? plainSearch : findsNothing;
-    anySearch ??= compileAnySearch(piece);
-    return anySearch;
+  return {
+    hasLetter: compileIncludes(ligatures.length === 0 ? letters : [...letters, LIGATURE_START]),
+    hasEscape: compileIncludes(escapes.flatMap((digits) => [`\\u${digits}`, `\\u${digits.toUpperCase()}`])),
   };
 }
 

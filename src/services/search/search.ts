@@ -6,7 +6,7 @@
 import { hashKey, partitionOf } from "../../domain/key-hash.ts";
 import { librdkafkaPartitionOf } from "../../domain/librdkafka-partition.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { copyRecord, type StoredRecord } from "../../engine/records/record.ts";
+import type { StoredRecord } from "../../engine/records/record.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -21,33 +21,17 @@ import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, readOnly } from "
 import { streamsOf } from "../cluster/units.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
-import { isTypePath } from "../schemas/type-names.ts";
 import { withoutEndedJobErrors } from "../streams/ended-job-errors.ts";
 import { withoutOutputErrors } from "../streams/output-errors.ts";
 import { notFound, type ReadPage, type StreamService } from "../streams/stream-service.ts";
-import { STEP_BYTES } from "./byte-search.ts";
-import { decodeForFilter } from "./decoded-record.ts";
-import { compileJobBodyTest, JOB_BODY_EXPLANATIONS } from "./job-bodies.ts";
-import {
-  addOmissions,
-  compileOmissionTest,
-  listOmissions,
-  OMISSION_REASONS,
-  type Omission,
-  type OmissionCounts,
-  type OmissionReason,
-} from "./omissions.ts";
-import { QuickTest } from "./quick-test.ts";
-import { compileFilter, type FilterTerms, pathsOf } from "./record-filter.ts";
+import { JOB_BODY_EXPLANATIONS } from "./job-bodies.ts";
+import { addOmissions, listOmissions, OMISSION_REASONS, type Omission, type OmissionCounts } from "./omissions.ts";
+import { PageFilter } from "./page-filter.ts";
+import { compileFilter, type FilterTerms } from "./record-filter.ts";
 import { decodeCursor, encodeCursor, startingState } from "./search-cursor.ts";
 
 const REQUEST_MS = 250;
 const PAGE_BYTES = MIB;
-/** What a record costs in a step besides its bytes. */
-const RECORD_COST_BYTES = 128;
-/** What the quick test of a record costs in a step, as a share of what the filter costs. */
-const QUICK_SHARE = 1 / 16;
-const QUICK_SHARE_WITH_CONDITIONS = 1 / 3;
 /** Above every segment id. It is added to the ranks of the segments that are less likely to have the key. */
 const RANK_STEP = 2 ** 32;
 
@@ -95,10 +79,10 @@ interface Scan {
   readonly from: number;
   readonly next: number;
   readonly end: number;
-  skipped: number;
+  readonly skipped: number;
   readonly omissions: OmissionCounts;
-  readBytes: number;
-  matchBytes: number;
+  readonly readBytes: number;
+  readonly matchBytes: number;
 }
 
 export class Search {
@@ -215,62 +199,17 @@ export class Search {
     return scan;
   }
 
-  *#filter(entry: StreamEntry, page: ReadPage, { terms, untilMs, end, matchesMax }: ScanRequest): Job<Scan> {
-    const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
-    const omissions: OmissionCounts = {};
-    const scan: Scan = { ...range, matches: [], skipped: 0, omissions, readBytes: 0, matchBytes: 0 };
-    const skip = (reason: OmissionReason | null): void => {
-      if (reason === null) return;
-      scan.skipped += 1;
-      addOmissions(omissions, reason);
-    };
-    const omissionOf = compileOmissionTest(terms);
-    const filter = compileFilter(terms);
-    const unreadJobBodyOf = terms.isOfJobs ? compileJobBodyTest(terms) : null;
-    const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
-    const quickTest = decoder === null ? new QuickTest(filter.parts) : null;
-    const quickShare = terms.where.length > 0 ? QUICK_SHARE_WITH_CONDITIONS : QUICK_SHARE;
-    const needsTypes = pathsOf(terms).some(isTypePath);
-    let stepBytes = 0;
-    for (const slice of page.slices) {
-      const cursor = slice.batch.cursorAt(slice.from);
-      do {
-        if (untilMs !== null && cursor.timestampMs >= untilMs) return { ...scan, next: cursor.offset, end: cursor.offset };
-        if (scan.matches.length === matchesMax) return { ...scan, next: cursor.offset };
-        scan.readBytes += cursor.sizeBytes;
-        stepBytes += (RECORD_COST_BYTES + cursor.sizeBytes) * quickShare;
-        if (stepBytes >= STEP_BYTES) {
-          stepBytes = 0;
-          yield;
-        }
-        const unread = unreadJobBodyOf?.(cursor) ?? null;
-        if (unread !== null) {
-          skip(unread.reason);
-          if (!unread.mayMatchElsewhere) continue;
-        }
-        const quickResult = quickTest?.resultOf(cursor) ?? null;
-        if (quickResult !== null) {
-          if (quickResult !== "mismatch") skip(quickResult);
-          continue;
-        }
-        stepBytes += RECORD_COST_BYTES + cursor.sizeBytes;
-        const record = cursor.record();
-        if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
-        const decoded = decodeForFilter(record, decoder, needsTypes);
-        const result = yield* filter(decoded);
-        if (result === "match") {
-          scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record: copyRecord(record) });
-          scan.matchBytes += cursor.sizeBytes;
-        } else {
-          const { key, headers, body, hasDecodingProblem, isKeyFramedByHeader, isBodyFramedByHeader } = decoded;
-          const isPayload = cursor.isReference;
-          skip(omissionOf({ key, headers, body, isPayload, hasDecodingProblem, isKeyFramedByHeader, isBodyFramedByHeader }, result));
-        }
-        stepBytes += decoded.decodedBytes;
-      } while (cursor.offset + 1 < slice.to && cursor.next());
-    }
+  *#filter(entry: StreamEntry, page: ReadPage, request: ScanRequest): Job<Scan> {
     const { nextOffset, highWatermark } = page.info;
-    if (highWatermark !== undefined && page.next >= nextOffset) addOmissions(omissions, "open_transaction", highWatermark - nextOffset);
-    return scan;
+    const filter = new PageFilter(request, framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry));
+    const earlyEnd = yield* filter.run(page.slices);
+    const { skipped, omissions, readBytes, matchBytes } = filter;
+    if (earlyEnd === null && highWatermark !== undefined && page.next >= nextOffset) {
+      addOmissions(omissions, "open_transaction", highWatermark - nextOffset);
+    }
+    const matches = filter.matches.map((record) => ({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record }));
+    const streamEnd = page.isUpToDate ? page.next : request.end || nextOffset;
+    const end = earlyEnd?.reason === "until" ? earlyEnd.offset : streamEnd;
+    return { matches, from: page.from, next: earlyEnd?.offset ?? page.next, end, skipped, omissions, readBytes, matchBytes };
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { PAGE_BYTES_MAX } from "../../../src/domain/limits.ts";
-import { PageBuilder } from "../../../src/engine/read/page-builder.ts";
+import { PageBuilder, ScanPageBuilder } from "../../../src/engine/read/page-builder.ts";
 import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
@@ -33,6 +33,21 @@ test("a page ends at its record limit or its byte limit", () => {
   const byBytes = new PageBuilder(0, 100, 0, 25);
   byBytes.take(batchOf(0, 5));
   expect([byBytes.next, byBytes.isFull]).toEqual([2, true]);
+});
+
+test("a page of a scan counts whole batches with their framing, and keeps to its offsets and its byte limit", () => {
+  const whole = batchOf(5, 5);
+  const page = new ScanPageBuilder(2, 100, 0, 30 + whole.byteLength + 25);
+  for (const batch of [batchOf(0, 5), whole, batchOf(10, 5)]) page.take(batch);
+  expect(page.slices.map(({ from, to }) => [from, to])).toEqual([
+    [2, 5],
+    [5, 10],
+    [10, 12],
+  ]);
+  expect([page.recordCount, page.sizeBytes, page.isFull]).toEqual([10, 30 + whole.byteLength + 20, true]);
+  const byEnd = new ScanPageBuilder(0, 3, 0, 1000);
+  byEnd.take(batchOf(0, 5));
+  expect([byEnd.next, byEnd.recordCount, byEnd.isFull]).toEqual([3, 3, true]);
 });
 
 test("the first record is included even if it exceeds the byte limit, but later ones are not", () => {
