@@ -104,6 +104,7 @@ describeInBrowser("signing in", () => {
     await ok(ROOT, `${dashboard.adminUrl}/admin/tokens`, { method: "POST", body: { id: "oidc/leads", scope } });
     provider.users.set("lead", { groups: ["leads"] });
     const page = await signIn("lead");
+    await untilLive(page);
     await page.getByRole("link", { name: "Tokens" }).click();
     await page.getByText("for all who sign in with the role support").waitFor();
     await press(page, "Revoke oidc/support");
