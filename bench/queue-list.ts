@@ -5,7 +5,8 @@
  *   bun bench/queue-list.ts [--queues 5000] [--memory-limit 256MiB] [--source] [--only TEXT]
  *
  * Every queue has a waiting job. Every tenth also has up to 20 dead letters, and every fifth keeps a finished job. The time runs from the
- * change of the address, in a tab that has the dashboard open, until the page is complete. The requests are those of that time.
+ * change of the address, in a tab that has the dashboard open, until the page is complete.
+ * The requests are those of that time, including the status bar's, of which there is one every two seconds.
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -102,7 +103,7 @@ async function measure(): Promise<void> {
   if (browser === null) throw new Error("Chromium is not installed");
   let server: ServerProcess | null = null;
   try {
-    const rows = [["page", "when", "requests", "ms", "node's CPU ms", "queues in memory", "resident MiB"]];
+    const rows = [["page", "when", "requests", "of those, for queues", "ms", "node's CPU ms", "queues in memory", "resident MiB"]];
     for (const visit of VISITS.filter(({ what }) => what.includes(values.only))) {
       await server?.stop();
       server = await ServerProcess.start(prepared, join(directory, "log"));
@@ -111,15 +112,14 @@ async function measure(): Promise<void> {
         page.setDefaultTimeout(PAGE_MS_MAX);
         await page.goto(`${admin}/#/subscriptions`);
         await page.getByText("No subscriptions yet").waitFor();
-        let requestCount = 0;
-        page.on("request", () => {
-          requestCount += 1;
-        });
+        const urls: string[] = [];
+        page.on("request", (request) => void urls.push(request.url()));
         const cpuSeconds = server.cpuSeconds();
         const startedMs = performance.now();
         await page.evaluate(`location.hash = ${JSON.stringify(visit.hash)}`);
         await untilShown(page, visit.shows);
-        const figures = [requestCount, performance.now() - startedMs, (server.cpuSeconds() - cpuSeconds) * 1000];
+        const listCount = urls.filter((url) => url.includes("/_sys/queues")).length;
+        const figures = [urls.length, listCount, performance.now() - startedMs, (server.cpuSeconds() - cpuSeconds) * 1000];
         await checkRows(page, visit);
         const { queues } = await send("GET", `${admin}/admin/memory`);
         rows.push([visit.what, when, ...[...figures, queues.count, server.residentBytes() / MIB].map((value) => value.toFixed(0))]);

@@ -34,7 +34,7 @@ export interface SortedList<Item, Summary> {
   sortValueOf(summary: Summary, item: Item): SortValue;
   /** @default nothing is known without a check */
   readonly estimate?: ((items: readonly Item[]) => Promise<readonly Estimate[]>) | undefined;
-  /** Summarizes an item that may turn out not to be on the page. @default summarize */
+  /** Summarizes an item that is probably not on the page. @default summarize */
   readonly check?: (item: Item) => Promise<Summary>;
 }
 
@@ -108,7 +108,8 @@ export async function readSortedPage<Item, Summary>(
   do {
     const unchecked = ranking.findUnchecked(from + limit).slice(0, SUMMARIES_MAX);
     if (unchecked.length === 0) break;
-    const checked = await askEach(clock, unchecked, check);
+    // The first batch is the likeliest page. A refresh will ask for it again, so a check's extra work would be in vain.
+    const checked = await askEach(clock, unchecked, outcomes.size === 0 ? summarize : check);
     for (const [item, outcome] of checked) outcomes.set(item, outcome);
     ranking.setValues(Array.from(checked, ([item, outcome]) => [item, valueIn(item, outcome)] as const));
   } while (clock.monotonicMs() < untilMs && !clientGone.aborted);
