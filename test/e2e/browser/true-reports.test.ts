@@ -3,7 +3,10 @@ import { Database } from "bun:sqlite";
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
+import { freePort } from "../../../scripts/free-port.ts";
 import { AUDIENCES } from "../../../src/domain/auth/scope.ts";
+import { GroupClient } from "../../api/kafka/groups/group-client.ts";
+import { RawKafkaClient } from "../../api/kafka/support/raw-client.ts";
 import { ok, ROOT } from "../../services/auth/secure-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 import { FAKE_BUCKET, FakeS3 } from "../../support/fake-s3.ts";
@@ -21,6 +24,7 @@ describeInBrowser("true reports", () => {
   let other: Dashboard;
   let dashboard: Dashboard;
   let shopToken: string;
+  const kafkaPorts: number[] = [];
 
   const it = (name: string, run: () => Promise<void>) => test(name, run, TEST_MS_MAX);
   const send = (method: string, path: string, body: string | object = "") => ok(ROOT, dashboard.picoUrl + path, { method, body });
@@ -37,10 +41,12 @@ describeInBrowser("true reports", () => {
     return dashboard.open(hash, context);
   }
 
-  function startNode(nodeId: number): Promise<Dashboard> {
+  async function startNode(nodeId: number): Promise<Dashboard> {
+    kafkaPorts.push(await freePort());
+    const listeners = ["--routing", "proxy", "--kafka-listen", `127.0.0.1:${kafkaPorts.at(-1)}`];
     const stores = ["--meta-url", `sqlite:${databasePath()}`, "--storage", `s3://${FAKE_BUCKET}?endpoint=${store.endpoint}&pathStyle=true`];
     const access = ["--auth", "required", "--auth-bootstrap-token", ROOT, "--webhook-allow", "127.0.0.1"];
-    return Dashboard.start({ flags: ["--node-id", String(nodeId), "--routing", "proxy", ...stores, ...access], environment: ENVIRONMENT });
+    return Dashboard.start({ flags: ["--node-id", String(nodeId), ...listeners, ...stores, ...access], environment: ENVIRONMENT });
   }
 
   beforeAll(async () => {
@@ -110,6 +116,25 @@ describeInBrowser("true reports", () => {
     };
     await eventually("the page shows no appends", commitAndCheck, TEST_MS_MAX);
     expect(await page.locator('.nodes-table [data-label="Records/s"]').allTextContents()).toEqual(["0", "0"]);
+  });
+
+  it("a partition with records and no commit has a time lag", async () => {
+    await ok(ROOT, `${dashboard.picoUrl}/shop/clicks`, {
+      method: "PUT",
+      headers: { "content-type": "text/plain", "pico-partitions": "2" },
+    });
+    await send("POST", "/shop/clicks?partition=0", "unread");
+    // Only the group's coordinator accepts the commit.
+    const commitOn = async (port: number) => {
+      using connection = await RawKafkaClient.connect(port);
+      await connection.request("SaslHandshake", 1, { mechanism: "PLAIN" });
+      await connection.request("SaslAuthenticate", 2, { authBytes: new TextEncoder().encode(`\0root\0${ROOT}`) });
+      return await new GroupClient(connection, "latest", "shop.clicks").commit({ 1: 0 });
+    };
+    await eventually("the commit is accepted", async () => (await Promise.all(kafkaPorts.map(commitOn))).includes("NONE"), TEST_MS_MAX);
+    const page = await open("#/groups/latest", shopToken);
+    const cell = page.getByRole("row", { name: "not committed" }).locator('[data-label="Time lag"]');
+    expect(await cell.textContent()).toMatch(/^\d/);
   });
 
   it("a conflict advises what can be done in the dashboard", async () => {
