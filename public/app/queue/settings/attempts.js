@@ -14,7 +14,7 @@ export const ATTEMPTS = {
     countField("attemptsMax", "Attempts", "A job becomes a dead letter after this many have failed."),
     secondsField("leaseMs", "Lease in seconds", LEASE_SECONDS, "A job is delivered again if its worker is silent for this long."),
     secondsField("backoffMs", "First backoff in seconds", BACKOFF_SECONDS, "The wait before the first retry. It doubles each time."),
-    secondsField("backoffMaxMs", "Longest backoff in seconds", BACKOFF_SECONDS),
+    { ...secondsField("backoffMaxMs", "Longest backoff in seconds", BACKOFF_SECONDS), limits: "backoffMs" },
   ],
 };
 
@@ -24,8 +24,7 @@ function describeAttempts({ attemptsMax, leaseMs, backoffMs, backoffMaxMs }) {
       ? "A job is tried until it succeeds."
       : `A job becomes a dead letter after ${formatNumberOf(attemptsMax, "failed attempt")}.`;
   const lease = `An attempt fails if its worker is silent for ${formatDuration(leaseMs)}.`;
-  const firstMs = Math.min(backoffMs, backoffMaxMs);
-  const growth = firstMs < backoffMaxMs ? `, which doubles up to ${formatDuration(backoffMaxMs)}` : "";
-  const backoff = firstMs === 0 ? "A retry follows at once." : `A retry waits for about ${formatDuration(firstMs)}${growth}.`;
+  const growth = backoffMs < backoffMaxMs ? `, which doubles up to ${formatDuration(backoffMaxMs)}` : "";
+  const backoff = backoffMs === 0 ? "A retry follows at once." : `A retry waits for about ${formatDuration(backoffMs)}${growth}.`;
   return `${attempts} ${lease} ${backoff}`;
 }

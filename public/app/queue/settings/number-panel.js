@@ -32,13 +32,18 @@ function durationInput(unitMs, range) {
   return { makeInput, read: (input) => Math.round(unitMs * input.valueAsNumber) };
 }
 
-/** `refresh` reloads the queue. `describe` and `fieldsOf` take the queue's description. Returns `{ node, show(queue) }`. */
+/**
+ * `refresh` reloads the queue. `describe` and `fieldsOf` take the queue's description. A field that `limits` another setting is sent along
+ * with a change of that one, so that the server checks the two as the form shows them. Returns `{ node, show(queue) }`.
+ */
 export function makeNumberPanel(name, refresh, { title, buttonLabel, dialogTitle, describe, fieldsOf }) {
   let shown = null;
   const open = () => {
     const fields = fieldsOf(shown).map((each) => ({ ...each, input: each.makeInput(shown[each.setting]) }));
     const submit = async ({ isChanged }) => {
-      const changes = fields.filter(({ input }) => isChanged(input)).map(({ setting, read, input }) => [setting, read(input)]);
+      const changed = fields.filter(({ input }) => isChanged(input)).map(({ setting }) => setting);
+      const sent = fields.filter(({ setting, limits }) => changed.includes(setting) || changed.includes(limits));
+      const changes = sent.map(({ setting, read, input }) => [setting, read(input)]);
       if (changes.length > 0) await updateQueue(name, Object.fromEntries(changes));
       await refresh();
     };
