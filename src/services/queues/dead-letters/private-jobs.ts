@@ -11,14 +11,16 @@
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { assert } from "../../../lib/assert.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import type { JobOrigin } from "../../../wire/jobs.ts";
+import { isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { Effects } from "../../coordination/tracked-change.ts";
 import type { QueueContext } from "../core/context.ts";
+import { freeId } from "../core/endings/ended-ids.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { privateOrigin, privateStreamName, toPrivateRecord } from "../definitions/private-jobs.ts";
+import type { SentPrivately } from "../definitions/queue-service.ts";
 import { type DeadLetterSender, hasGeneratedId, jobIdOf } from "../definitions/record-headers.ts";
-import { digestOf, originOfId, UNENDED } from "../state/deduplication/job-ids.ts";
+import { digestOf, isWithinWindow, originOfId, UNENDED } from "../state/deduplication/job-ids.ts";
 import type { Position } from "../state/entries/entry.ts";
 
 export interface PrivateRecord extends Position {
@@ -109,24 +111,33 @@ export class PrivateJobs {
     }
   }
 
-  /** Adds a job that a client has sent. If another job has its id, this returns that one instead, as for a repeated request. */
-  async send(record: NewRecord, effects: Effects): Promise<JobOrigin> {
-    const earlier = this.#findOriginal(record);
-    if (earlier !== null) return earlier;
+  /**
+   * Adds a job that a client has sent. If another job has its id, this returns that one instead, as for a repeated request. The exception
+   * is `resent`, a job that has ended, and whose id the new one takes over.
+   */
+  async send(record: NewRecord, resent: JobOrigin | null, effects: Effects): Promise<SentPrivately> {
+    const id = jobIdOf(record);
+    const digest = id === null ? null : digestOf(id);
+    const findOriginal = (): JobOrigin | null => (digest === null ? null : this.#findOriginal(digest, record, resent));
+    const earlier = findOriginal();
+    if (earlier !== null) return { origin: earlier, isDuplicate: true };
     this.#requireRoom();
+    // The duplicates of the old job must not run once its window is gone.
+    if (digest !== null && resent !== null) await this.intake.duplicates.dropDuplicatesOfId(resent, digest);
     let original: JobOrigin | null = null;
     const added = await this.add(
       () => record,
       async (job) => {
         // A repeat of the request may have overtaken it.
-        original = this.#findOriginal(record);
+        original = findOriginal();
         if (original !== null) return;
         this.requireStartable(job);
         effects.noteStateChange();
+        if (digest !== null && resent !== null) freeId(this.context.state, digest, resent);
         this.start(job);
       },
     );
-    return original ?? added;
+    return { origin: original ?? added, isDuplicate: original !== null };
   }
 
   /** Unlike a job in the source, a private one takes memory at once. */
@@ -135,13 +146,16 @@ export class PrivateJobs {
     if (stall !== null) throw unavailable(`the queue has no room for the job: ${stall}`);
   }
 
-  #findOriginal(record: NewRecord): JobOrigin | null {
+  #findOriginal(digest: string, record: NewRecord, resent: JobOrigin | null): JobOrigin | null {
     const { state, nowMs } = this.context;
-    const id = jobIdOf(record);
-    if (id === null) return null;
     const sentNow = { timestampMs: nowMs(), createdAtMs: null, endedAtMs: UNENDED };
-    const times = hasGeneratedId(record) ? { ...sentNow, idKind: "generated" as const } : sentNow;
-    const taken = state.ids.originalOf(digestOf(id), times, state.config.settings.deduplicationMs);
+    const taken = state.ids.takenBy(digest).find((other) => {
+      const origin = originOfId(other);
+      if (resent !== null && origin !== null && isSameOrigin(origin, resent)) return other.endedAtMs === UNENDED;
+      // A job that is newer than the resent one may come from this very request, so its id outlasts a death, as a generated one does.
+      const mayBeRepeat = hasGeneratedId(record) || (resent !== null && other.timestampMs > resent.timestampMs);
+      return isWithinWindow(mayBeRepeat ? { ...sentNow, idKind: "generated" } : sentNow, other, state.config.settings.deduplicationMs);
+    });
     return taken === undefined ? null : originOfId(taken);
   }
 

@@ -13,7 +13,7 @@ import type { OtherQueues, QueueContext, StreamOffsets } from "../core/context.t
 import type { Intake } from "../core/intake/intake.ts";
 import { isSourceShared, type Readers } from "../core/other-readers.ts";
 import { NEVER, type QueueTask, REVISIT_MS, withoutTimer } from "../core/task.ts";
-import type { DeadLetterOrder, Redriven } from "../definitions/queue-service.ts";
+import type { DeadLetterOrder, Redriven, SentPrivately } from "../definitions/queue-service.ts";
 import { DeadLetterAppender } from "./appender.ts";
 import { statusesOf, withdrawJobs } from "./dead-letter-queue.ts";
 import { IdConflicts } from "./id-conflicts.ts";
@@ -116,8 +116,10 @@ export function defineDeadLetterCalls({ defineUrgent, defineChange, defineRead }
     ),
     sendPrivate: defineChange(
       "sendPrivateJob",
-      (queue, [{ record }]: [{ readonly record: NewRecord }]) =>
-        queue.respondToChange<JobOrigin>(async (change) => change.complete(await queue.deadLetters.privateJobs.send(record, change))),
+      (queue, [{ record, resent }]: [{ readonly record: NewRecord; readonly resent: JobOrigin | null }]) =>
+        queue.respondToChange<SentPrivately>(async (change) =>
+          change.complete(await queue.deadLetters.privateJobs.send(record, resent, change)),
+        ),
       { since: 18 },
     ),
     withholdAll: defineChange("withholdAllLetters", (queue, [requestId]: [string]) =>

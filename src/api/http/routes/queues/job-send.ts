@@ -6,10 +6,11 @@ import type { NewRecord, RecordHeader } from "../../../../engine/records/record.
 import { utf8Encoder } from "../../../../lib/bytes.ts";
 import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import { stampSubject } from "../../../../services/auth/subject.ts";
-import type { QueueService } from "../../../../services/queues/definitions/queue-service.ts";
+import { requireOwnRef } from "../../../../services/queues/definitions/own-ref.ts";
+import type { QueueService, SentPrivately } from "../../../../services/queues/definitions/queue-service.ts";
 import { textHeader } from "../../../../services/queues/definitions/record-headers.ts";
 import { PICO_HEADERS } from "../../../../wire/header-names.ts";
-import { formatRef, JOB_HEADERS, JOB_PRIORITY_MAX, type JobOrigin, refPrefixOf } from "../../../../wire/jobs.ts";
+import { formatRef, JOB_HEADERS, JOB_PRIORITY_MAX, refPrefixOf } from "../../../../wire/jobs.ts";
 import { invalidMember } from "../../../../wire/json-object.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../../wire/queue-settings.ts";
 import { Nullable } from "../../../../wire/schemas/parts.ts";
@@ -43,6 +44,7 @@ const NewJob = t.Object(
     ),
     output: Omissible(t.Boolean({ description: "Stores the job's progress and result" })),
     private: Omissible(t.Boolean({ description: "Keeps the job out of the source, so that no other reader gets it. It has no delay" })),
+    resends: Text("With `private` and `id`: the reference of a finished job, from which this one takes that id over"),
   },
   { $id: "NewJob", additionalProperties: false },
 );
@@ -94,11 +96,11 @@ function headersOf(
 }
 
 /** A private job is not read from the source, where a queue applies delays and unique names. */
-function sendPrivate(queues: QueueService, queue: string, record: NewRecord): Promise<JobOrigin> {
+function sendPrivate(queues: QueueService, queue: string, record: NewRecord, resends: string | null): Promise<SentPrivately> {
   if (record.headers.some(({ name }) => name === MESSAGE_HEADERS.deliverAt || name === JOB_HEADERS.unique)) {
     throw invalidBody('a private job can have neither a delay nor a unique name; leave out "private", or "delayMs" and "unique"');
   }
-  return queues.sendPrivate(queue, record);
+  return queues.sendPrivate(queue, record, resends === null ? null : requireOwnRef(resends, refPrefixOf(queue)));
 }
 
 export const send = routeOf(FAMILY)({
@@ -119,7 +121,13 @@ export const send = routeOf(FAMILY)({
     ...WITH_BODY,
     201: {
       description: "The job is durable. If it is a duplicate, the queue drops it later",
-      schema: t.Object({ ref: t.String({ description: "The job's reference" }) }, { $id: "SentJob" }),
+      schema: t.Object(
+        {
+          ref: t.String({ description: "The job's reference" }),
+          isDuplicate: t.Optional(t.Boolean({ description: "True if a private job was not sent, because the job `ref` has its id" })),
+        },
+        { $id: "SentJob" },
+      ),
       example: { ref: REF },
     },
     409: failure("The source is closed", "closed", "stream /emails is closed"),
@@ -133,6 +141,10 @@ export const send = routeOf(FAMILY)({
     if (job.body === undefined && job.body_b64 === undefined) {
       throw invalidBody('the job has no body; send JSON such as {"body":"hello"}, or "body":null for none');
     }
+    const { resends = null } = job;
+    if (resends !== null && (job.private !== true || typeof job.id !== "string")) {
+      throw invalidBody('only a private job with an id can take that id over; add "private" and "id", or leave out "resends"');
+    }
     const given = decodeRecordMembers(job, "job");
     const headers = [...given.headers, ...headersOf(queues, job)];
     if (headers.length > RECORD_HEADERS_MAX) {
@@ -140,8 +152,11 @@ export const send = routeOf(FAMILY)({
     }
     const records = stampSubject([{ ...given, headers }], call.exchange.grant?.subject ?? null);
     const [record] = records;
-    const sending = job.private === true && record !== undefined ? sendPrivate(queues, queue, record) : queues.send(queue, records);
-    const { segmentId = 0, offset, timestampMs } = await sending;
+    if (job.private === true && record !== undefined) {
+      const { origin, isDuplicate } = await sendPrivate(queues, queue, record, resends);
+      return call.respond(201, { ref: formatRef(refPrefixOf(queue), origin), ...(isDuplicate && { isDuplicate }) });
+    }
+    const { segmentId = 0, offset, timestampMs } = await queues.send(queue, records);
     return call.respond(201, { ref: formatRef(refPrefixOf(queue), { segmentId, offset, timestampMs }) });
   },
 });
