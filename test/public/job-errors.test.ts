@@ -10,7 +10,7 @@ import { takenMessagesNote } from "../../src/wire/taken-messages.ts";
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue/errors", path));
 const { summarizeError, takenMessagesNoteOf } = await load("summary.js");
 const { splitStack } = await load("stack.js");
-const { countLines, groupByError, patternOf } = await load("groups.js");
+const { countLines, groupByError, hasPattern, patternOf } = await load("groups.js");
 
 const PYDANTIC = `ValidationError: 2 validation errors for Order
 email
@@ -118,6 +118,34 @@ test("steps that differ in a number stay apart", () => {
 
 test("the steps of a loop fall together", () => {
   expect(patternOf({ error: "bad", failedStep: "charge 7" })).toBe(patternOf({ error: "bad", failedStep: "charge 4711" }));
+});
+
+const lettersOf = (count: number, errorOf: (at: number) => string) =>
+  Array.from({ length: count }, (_, deadAt) => ({ error: errorOf(deadAt), deadAt }));
+
+test("a number that takes few values splits a group, and each pattern finds only its own letters", () => {
+  const letters = lettersOf(30, (at) => `contact ${at}: got ${at < 20 ? 503 : 401}`);
+  const groups = groupByError(letters);
+  expect(groups).toMatchObject([
+    { pattern: "contact #: got 401", count: 10 },
+    { pattern: "contact #: got 503", count: 20 },
+  ]);
+  expect(groups.map(({ pattern }) => letters.filter((letter) => hasPattern(letter, pattern)).length)).toEqual([10, 20]);
+  const others = ["contact 1: got 5031", "contact 1: got 50", "contact 1: got 503 twice"];
+  expect(others.filter((error) => hasPattern({ error }, "contact #: got 503"))).toEqual([]);
+});
+
+test("a chosen group does not take in later letters with another number", () => {
+  const [{ pattern }] = groupByError(lettersOf(5, (at) => `contact #${at}: got 503`));
+  expect(["contact #9: got 503", "contact #9: got 401"].map((error) => hasPattern({ error }, pattern))).toEqual([true, false]);
+});
+
+test.each([
+  ["ids that repeat", (at) => `no order ${at % 15}`],
+  ["durations", (at) => `gave up after ${5000 + (at % 2)} ms`],
+  ["times", (at) => `failed at 12:00:0${at % 2}`],
+])("%s do not split a group", (_, errorOf) => {
+  expect(groupByError(lettersOf(30, errorOf))).toHaveLength(1);
 });
 
 test("ids do not push a rare cause out of a short list of errors", () => {

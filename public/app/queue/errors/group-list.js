@@ -5,7 +5,7 @@ import { errorMessage } from "../../requests.js";
 import { queueHref } from "../../routes.js";
 import { JobSearch } from "../search/job-search.js";
 import { ErrorScan } from "./error-scan.js";
-import { groupByError } from "./groups.js";
+import { describeGroup, groupByError, hasPattern } from "./groups.js";
 
 /** A page has up to 1,000 letters, for which the node reads up to about 4 MiB. */
 const FIRST_PAGES = 10;
@@ -42,7 +42,7 @@ export function makeGroupList(name, restart) {
     if (grouped.letters !== jobs && !isStarting) grouped = { letters: jobs, groups: groupByError(jobs) };
     const { groups } = grouped;
     const isChosen = route.error !== "";
-    const shown = isChosen ? groups.filter(({ pattern }) => pattern === route.error) : firstOf(groups, groupsMax);
+    const shown = isChosen ? chosenOf(grouped.letters ?? [], route.error) : firstOf(groups, groupsMax);
     const hrefOf = (error) => queueHref(name, { tab: "dead", search: route.search, error });
     renderWhenChanged(list, [shown, route], () => shown.map((group) => groupItem(group, hrefOf(group.pattern), isChosen)));
     node.hidden = groups.length === 0 && !isChosen && (scan.isDone || isStarting || route.search !== "");
@@ -64,6 +64,12 @@ export function makeGroupList(name, restart) {
     further.onclick = ignoringRepeats(isRunning ? () => search.stop() : () => search.run({ steps: FURTHER_PAGES }));
   };
   return { node, show };
+}
+
+/** The letters may be grouped in another way by now, so the list need not have this pattern. Returns no group if no letter has it. */
+function chosenOf(letters, pattern) {
+  const members = letters.filter((letter) => hasPattern(letter, pattern));
+  return members.length === 0 ? [] : [describeGroup(pattern, members)];
 }
 
 /** Half of the places go to the largest groups, so that a few stray errors do not hide the cause of most deaths. */

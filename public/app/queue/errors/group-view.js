@@ -3,7 +3,7 @@ import { mapLimited } from "../../map-limited.js";
 import { waitingOutLimits } from "../../requests.js";
 import { findJob } from "../api.js";
 import { PAGE_JOBS } from "../panel/list-view.js";
-import { patternOf } from "./groups.js";
+import { hasPattern } from "./groups.js";
 
 /** Returns a view, as `panel/jobs.js` describes it. `search` is a count of errors or, with `isFiltered`, the user's search. */
 export function openGroupView({ name, search, pattern, isFiltered, render, signal }) {
@@ -39,7 +39,7 @@ export function openGroupView({ name, search, pattern, isFiltered, render, signa
   };
   const resume = () => void search.run();
   const content = () => {
-    const found = search.jobs.filter((letter) => patternOf(letter) === pattern);
+    const found = search.jobs.filter((letter) => hasPattern(letter, pattern));
     if (first >= found.length) first = 0;
     const page = found.slice(first, first + PAGE_JOBS);
     void load(page);

@@ -1,4 +1,7 @@
-/** Sorts dead letters into groups by their *pattern*: their step and error, with `#` for each id and number that is not a code. */
+/**
+ * Sorts dead letters into groups by their *pattern*: their step and error, with `#` for each id and number. A number stays in the pattern
+ * if it looks like a code, or takes only a few values among letters that are otherwise alike.
+ */
 import { hasFailedOnSignal } from "../invalid-signal.js";
 import { errorLineOf } from "../job/job-facts.js";
 
@@ -15,7 +18,16 @@ const HEXADECIMAL = /^(?:0x[0-9a-f]+|[0-9a-f]{6,})$/i;
 const WORD_WITH_NUMBER = /^(?:[a-z]*|[A-Z][a-z]*|[A-Z]+)\d+(?:[a-z]{0,3}|[KMGT]i?B|[A-Z]|(?:[A-Z][a-z]{2,})+)$/;
 const NUMBERED_STEP = /^\D*[a-z]\d$/i;
 const ERROR_NAME = /(?:Error|Exception)$/;
-const SIGNED_NUMBERS = /(?:(?<!\w)-)?#(?:[-.,:_]#)*/g;
+/** A number, or an id that has been replaced by `#`. The digits in the name of an error are neither. */
+const PLAIN_VALUE = /(?:#|\d+(?![a-zA-Z\d]*(?:Error|Exception)(?![a-zA-Z\d])))/.source;
+/** Also a date, an address or a fraction. */
+const VALUE = new RegExp(`((?:(?<!\\w)-)?${PLAIN_VALUE}(?:[-.,:_]${PLAIN_VALUE})*)`);
+const INTEGER = /^-?\d+$/;
+/** A quantity may take few values too, but names no cause. */
+const UNIT = /^ ?(?:%|(?:m?s|min|(?:milli)?seconds?|minutes?|bytes?|[kKMGT]i?B)\b)/;
+const CAUSES_MAX = 10;
+/** A number that hardly repeats is an id. */
+const LETTERS_PER_CAUSE_MIN = 2;
 /** Numbers that tell causes apart. */
 const CODES = [
   /(?:[Ss]tatus|[Cc]ode|HTTP(?:\/[\d.]+)?|SMTP|http|smtp|[Ss]ignal|returned|responded with)[ :="'(]{1,4}-?\d{1,3}\b/,
@@ -37,24 +49,54 @@ const CODES = [
 ];
 const CODE = new RegExp(`(${CODES.map(({ source }) => source).join("|")})`);
 
-const patterns = new WeakMap();
+const templates = new WeakMap();
 
+/** Returns the pattern that has `#` for every number that does not look like a code. */
 export function patternOf(letter) {
-  if (!patterns.has(letter)) patterns.set(letter, computePattern(letter));
-  return patterns.get(letter);
+  return templateOf(letter).pattern;
 }
 
-/** Returns `{ pattern, line, count, latestAt, isUniform }` for each group, with the latest death first. `line` is that of this death. */
+/** This does not depend on the other letters, so a chosen group keeps its meaning while letters come and go. */
+export function hasPattern(letter, pattern) {
+  const { texts, values } = templateOf(letter);
+  let at = 0;
+  for (const [index, text] of texts.entries()) {
+    const value = values[index] ?? "";
+    const found = [value === "" ? text : `${text}#`, text + value].find((part) => pattern.startsWith(part, at));
+    if (found === undefined) return false;
+    at += found.length;
+  }
+  return at === pattern.length;
+}
+
+/** Returns a description of each group, with the latest death first. */
 export function groupByError(letters) {
-  const groups = Array.from(Map.groupBy(letters, patternOf), ([pattern, members]) => {
-    const latest = members.reduce((found, letter) => (letter.deadAt > found.deadAt ? letter : found));
-    const line = lineOf(latest);
-    const isUniform = members.every(
-      (letter) => (letter.error === latest.error && letter.failedStep === latest.failedStep) || lineOf(letter) === line,
-    );
-    return { pattern, line, count: members.length, latestAt: latest.deadAt, isUniform };
-  });
+  const groups = [...Map.groupBy(letters, patternOf).values()].flatMap(splitByCause);
   return groups.sort((left, right) => right.latestAt - left.latestAt || right.count - left.count);
+}
+
+/** Returns `{ pattern, line, count, latestAt, isUniform }`. `line` is that of the latest death. */
+export function describeGroup(pattern, members) {
+  const latest = members.reduce((found, letter) => (letter.deadAt > found.deadAt ? letter : found));
+  const line = lineOf(latest);
+  const isUniform = members.every(
+    (letter) => (letter.error === latest.error && letter.failedStep === latest.failedStep) || lineOf(letter) === line,
+  );
+  return { pattern, line, count: members.length, latestAt: latest.deadAt, isUniform };
+}
+
+/** Takes letters that differ only in their ids and numbers. */
+function splitByCause(letters) {
+  const { texts, values } = templateOf(letters[0]);
+  const isCause = values.map((_, at) => !UNIT.test(texts[at + 1]) && hasFewValues(letters, at));
+  const patternWithCauses = (letter) =>
+    templateOf(letter).values.reduce((text, value, at) => text + (isCause[at] ? value : "#") + texts[at + 1], texts[0]);
+  return Array.from(Map.groupBy(letters, patternWithCauses), ([pattern, members]) => describeGroup(pattern, members));
+}
+
+function hasFewValues(letters, at) {
+  const values = [...new Set(letters.map((letter) => templateOf(letter).values[at]))];
+  return values.length <= Math.min(CAUSES_MAX, letters.length / LETTERS_PER_CAUSE_MIN) && values.every((value) => INTEGER.test(value));
 }
 
 /** Returns `{ line, count }` for each distinct error, with the most frequent first. If there are too many, a line stands for its group. */
@@ -66,16 +108,34 @@ export function countLines(letters, linesMax = Number.POSITIVE_INFINITY) {
   return counts.sort((left, right) => right.count - left.count);
 }
 
-function computePattern({ error, failedStep }) {
-  // The split leaves the codes at the odd indexes.
-  const parts = lineOf({ error }).split(CODE);
-  const pattern = parts.map((part, at) => (at % 2 === 1 ? part : withoutIds(part))).join("");
-  return failedStep === undefined || hasFailedOnSignal({ failedStep }) ? pattern : `Step "${patternOfStep(failedStep)}" failed: ${pattern}`;
+/** Returns `{ pattern, texts, values }`. Each value stands between two of the texts. */
+function templateOf(letter) {
+  if (!templates.has(letter)) templates.set(letter, computeTemplate(letter));
+  return templates.get(letter);
+}
+
+function computeTemplate({ error, failedStep }) {
+  const hasStep = failedStep !== undefined && !hasFailedOnSignal({ failedStep });
+  const texts = [];
+  const values = [];
+  let text = hasStep ? `Step "${patternOfStep(failedStep)}" failed: ` : "";
+  // Each split leaves what it has matched at the odd indexes.
+  for (const [at, part] of lineOf({ error }).split(CODE).entries()) {
+    const pieces = at % 2 === 1 ? [part] : withoutIds(part).split(VALUE);
+    text += pieces[0];
+    for (let next = 1; next < pieces.length; next += 2) {
+      texts.push(text);
+      values.push(pieces[next]);
+      text = pieces[next + 1];
+    }
+  }
+  texts.push(text);
+  return { pattern: texts.join("#"), texts, values };
 }
 
 /** A step in a loop has its item's id in its name, as in `charge 4711`. But `step1` and `step2` are different code. */
 function patternOfStep(name) {
-  return NUMBERED_STEP.test(name) ? name : withoutIds(name);
+  return NUMBERED_STEP.test(name) ? name : withoutIds(name).replace(new RegExp(VALUE, "g"), "#");
 }
 
 function lineOf(letter) {
@@ -85,15 +145,13 @@ function lineOf(letter) {
 function withoutIds(line) {
   return WHOLE_IDS.reduce((text, form) => text.replace(form, "#"), line)
     .replace(LONG_TOKEN, (token) => (hasRandomCase(token) ? "#" : token))
-    .replace(WORD, withoutId)
-    .replace(SIGNED_NUMBERS, "#");
+    .replace(WORD, withoutId);
 }
 
 function withoutId(word) {
   if (ERROR_NAME.test(word)) return word;
   if (HEXADECIMAL.test(word) || hasRandomCase(word)) return "#";
-  if (!/\d/.test(word)) return word;
-  return WORD_WITH_NUMBER.test(word) ? word.replace(/\d+/, "#") : "#";
+  return !/\d/.test(word) || WORD_WITH_NUMBER.test(word) ? word : "#";
 }
 
 /** A name in camel case consists mostly of whole words. */
