@@ -8,6 +8,11 @@ export function hasFailedOnSignal({ failedStep = "" }) {
   return SUFFIX.test(failedStep);
 }
 
+/** Returns null unless the job's last attempt has failed because of a signal. */
+export function invalidSignalNameOf(job) {
+  return hasFailedOnSignal(job) ? job.failedStep.replace(SUFFIX, "") : null;
+}
+
 /** Returns the signal's record, or null if the job has no such signal, or another has replaced it. */
 export async function findInvalidSignal(queue, { ref, failedStep = "" }) {
   const [, position] = SUFFIX.exec(failedStep) ?? [];

@@ -261,10 +261,11 @@ describeInBrowser("dead letters", () => {
       const jobPage = await dashboard.open(`#/queues/chats?job=${ref}`);
       await jobPage.locator(".job-notice").getByText(note).waitFor();
       await button(jobPage, "Edit").click();
-      await jobPage.getByRole("dialog").getByLabel("Body", { exact: true }).fill("3");
-      await button(jobPage, "Replace the letter").click();
-      await jobPage.getByText("Confirm that the correction is meant for the job's own body").waitFor();
-      await jobPage.getByLabel("Replace only the job's own body").check();
+      const body = jobPage.getByRole("dialog").getByLabel("Body", { exact: true });
+      expect(await body.inputValue()).toBe("2");
+      await jobPage.getByLabel("Correct").selectOption("the job's own body");
+      expect(await body.inputValue()).toBe("1");
+      await body.fill("3");
       await button(jobPage, "Replace the letter").click();
       await jobPage.getByText("A new job has replaced the letter").waitFor();
       expect(await bodiesOf("chats", "ready")).toEqual(["3"]);
