@@ -1,10 +1,12 @@
 /** Dialogs and toasts. Escape closes a dialog and restores the previous focus. */
 import { element, field, setText, uniqueId } from "./dom.js";
 import { FormChanges } from "./form-changes.js";
+import { mayHaveTakenEffect } from "./lost-responses.js";
 import { errorMessage } from "./requests.js";
 
 const TOAST_MS = 6000;
 const TOASTS_MAX = 4;
+const IN_DOUBT_TEXT = "The request may still have taken effect.";
 /** What a `submit` returns if its dialog should not close. */
 export const STAY_OPEN = Symbol("stay open");
 
@@ -35,7 +37,8 @@ export function holdDialogFor(node, check) {
 
 /**
  * Opens a modal form. If `submit` throws, the form stays open and shows the error. `isReady` enables the submit button. Both receive
- * `{ isChanged }`, which takes fields, so that a form can send only what its user has changed.
+ * `{ isChanged, isInDoubt }`. `isChanged` takes fields, so that a form can send only what its user has changed. `isInDoubt` is true once a
+ * `submit` has failed that may have taken effect, so that a repeat does not report that nothing was done.
  *
  * Only the two buttons discard what the user has typed. After Escape or a visit to another page, it returns with the dialog. `subject`
  * names what the dialog acts on, if its title and values could be the same for something else.
@@ -59,7 +62,7 @@ export function openDialog(options) {
   const form = element("form", { method: "dialog" }, heading, content, foot);
   const dialog = element("dialog", { "aria-labelledby": titleId }, form);
   const changes = new FormChanges(form, [title, subject]);
-  const state = { isChanged: (...fields) => changes.isChanged(fields) };
+  const state = { isChanged: (...fields) => changes.isChanged(fields), isInDoubt: false };
   let isSending = false;
   /** Whether the user has typed something. */
   let hasDraft = false;
@@ -83,10 +86,12 @@ export function openDialog(options) {
     try {
       if ((await submit(state)) !== STAY_OPEN) return dialog.close();
     } catch (error) {
+      state.isInDoubt ||= mayHaveTakenEffect(error);
+      const message = mayHaveTakenEffect(error) ? `${errorMessage(error)}. ${IN_DOUBT_TEXT}` : errorMessage(error);
       // The user may have closed the dialog while its request was in flight.
-      if (!dialog.open) showToast(errorMessage(error));
+      if (!dialog.open) showToast(message);
       if (!dialog.open && keepsDraft) changes.keepDraft();
-      problem.textContent = errorMessage(error);
+      problem.textContent = message;
     }
     isSending = false;
     updateButton();

@@ -59,9 +59,9 @@ export async function listKeptJobs(name, { filter, cursor, limit, signal }) {
   return { ...page, messages };
 }
 
-/** Returns its reference. */
-export async function sendJob(name, job) {
-  return (await sendJson("POST", `${queuePath(name)}/messages`, job)).ref;
+/** Returns `{ ref, isDuplicate? }`. */
+export function sendJob(name, job) {
+  return sendJson("POST", `${queuePath(name)}/messages`, job);
 }
 
 export async function findJob(name, ref, signal) {

@@ -1,21 +1,22 @@
 /** Sends a new job, or a finished one again. */
 import { holdDialogFor, openDialog, showToast } from "../dialogs.js";
 import { checkboxRow, choiceRow, element, field, setText, textInput } from "../dom.js";
+import { findJsonProblem } from "../json-problem.js";
 import { queueHref } from "../routes.js";
 import { typedText } from "../typed-values.js";
 import { findJob, sendJob } from "./api.js";
+import { headerOf, ownIdOf } from "./job/job-facts.js";
 import { TAKEN_OVER_TEXT } from "./job/taken-over-id.js";
 
 const COPY_TEXT =
-  "It gets the same key, priority and headers, except pico-* headers such as an id, subject, schedule or file name. " +
+  "It gets the same id, key, priority and headers, except pico-* headers such as a subject, schedule or file name. " +
   "It runs from the start and without its old delay, and no other reader of the source gets it.";
 export const SEND_AGAIN_TEXT = `A new job is sent with the same body. ${COPY_TEXT}`;
 /** The server knows this prefix, and lets such an id outlast its job's death. */
 const GENERATED_ID_PREFIX = "pico-dashboard-";
-/** Release 0.11.0 has made ids without "pico-". */
-export const GENERATED_ID = /^(?:pico-)?dashboard-/;
 /** SQS consumers tell messages apart by this header. */
 const SQS_ID_HEADER = "sqs:id";
+const SENT_TEXT = "The job is sent.";
 const PRIORITY_MAX = 100;
 export const BODY_FORMATS = [
   ["json", "JSON"],
@@ -35,20 +36,27 @@ export function canSendAgain({ state, outcome, body, body_b64: encoded, payload,
   return state === "done" && hasOwnBody && !isWorkElsewhere;
 }
 
-/** Returns the new job's reference. It does not get the old id, which could make it a duplicate. */
-export function sendAgain(name, { body, body_b64, key, key_b64, headers, priority, hasOutput }, id) {
+/**
+ * The new job takes over the id that the sender gave, or else gets `generatedId`. Returns `{ ref, isIdTaken }`. If the id is taken, nothing
+ * was sent, and `ref` is the newer job that has it.
+ */
+export async function sendAgain(name, job, generatedId) {
+  const { ref, body, body_b64, key, key_b64, headers, priority, hasOutput } = job;
+  // The id of a finished job from SQS is its `MessageId`, which no sender has given.
+  const ownId = headerOf(job, SQS_ID_HEADER) === undefined ? ownIdOf(job) : undefined;
   const ownHeaders = headers.filter((header) => !header.name.startsWith("pico-") && header.name !== SQS_ID_HEADER);
-  return sendJob(name, {
+  const sent = await sendJob(name, {
     body,
     body_b64,
     key,
     key_b64,
     headers: ownHeaders,
-    id,
+    ...(ownId ? { id: ownId, resends: ref } : { id: generatedId }),
     priority,
     private: true,
     ...(hasOutput && { output: true }),
   });
+  return { ref: sent.ref, isIdTaken: Boolean(ownId) && sent.isDuplicate === true };
 }
 
 /** The record of a death stays after a redrive, so only the queue knows whether the job is still dead. */
@@ -56,7 +64,7 @@ export async function describeFateOfDead(name, ref) {
   const [{ value: job }] = await Promise.allSettled([findJob(name, ref)]);
   if (job === undefined) return "The job could not be looked up. It may have been redriven since it died.";
   if (job.isIdTakenOver === true) return TAKEN_OVER_TEXT;
-  if (job.state === "dead") return "Its dead letter is not affected. To go on from its last step, redrive that instead.";
+  if (job.state === "dead") return "Its dead letter stays. To go on from its last step, redrive that instead.";
   if (job.state !== "done") return `The job was redriven, and is now ${job.state}. Its work would be done twice.`;
   if (job.replacedBy !== undefined) return `A rerun has replaced this job with ${job.replacedBy}. Its work may be done twice.`;
   if (job.movedTo !== undefined) return `The job was redriven as ${job.movedTo}. Its work may be done twice.`;
@@ -74,8 +82,9 @@ export function openSendAgainDialog(name, job, onSent) {
     title: "Send this job again",
     content: [element("p", {}, SEND_AGAIN_TEXT), deadNote],
     submitLabel: "Send",
-    submit: async () => {
-      showSent(name, await sendAgain(name, job, id));
+    submit: async ({ isInDoubt }) => {
+      const { ref, isIdTaken } = await sendAgain(name, job, id);
+      showJob(name, ref, isIdTaken ? describeTakenId(isInDoubt) : SENT_TEXT);
       await onSent();
     },
   });
@@ -93,7 +102,7 @@ export function openSendDialog(name, { isFair }, onSent) {
   const delay = element("input", { type: "number", min: "0", step: "any" });
   const priority = element("input", { type: "number", min: String(-PRIORITY_MAX), max: String(PRIORITY_MAX), placeholder: "0" });
   const output = element("input", { type: "checkbox" });
-  const submit = async () => {
+  const submit = async ({ isInDoubt }) => {
     if (format === "json") requireJson(body.value);
     const job = {
       body: body.value,
@@ -104,10 +113,9 @@ export function openSendDialog(name, { isFair }, onSent) {
       ...(output.checked && { output: true }),
     };
     const hasOwnId = job.id !== generatedId;
-    const ref = await sendJob(name, job);
+    const { ref } = await sendJob(name, job);
     // A generated id is taken only by an earlier attempt to send this very job.
-    const doubt = hasOwnId ? await requireNotDropped(name, ref, job.id) : "";
-    showSent(name, ref, doubt);
+    showJob(name, ref, hasOwnId ? await describeSend(name, ref, job.id, isInDoubt) : SENT_TEXT);
     await onSent();
   };
   const content = [
@@ -127,22 +135,26 @@ export function openSendDialog(name, { isFair }, onSent) {
 }
 
 export function requireJson(text) {
-  try {
-    JSON.parse(text);
-  } catch (error) {
-    throw new Error(`The body is not JSON (${error.message}). Correct it, or choose Text.`, { cause: error });
-  }
+  const problem = findJsonProblem(text);
+  if (problem !== null) throw new Error(`The body ${problem}. Correct it, or choose Text.`);
 }
 
-/** The send of a duplicate succeeds, so only a lookup tells. Returns a sentence for the report if that fails, or else an empty text. */
-async function requireNotDropped(name, ref, id) {
+/** The send of a duplicate succeeds, so only a lookup tells. Throws if the job was dropped, unless it may only repeat an earlier request. */
+async function describeSend(name, ref, id, isInDoubt) {
   const [{ value: job }] = await Promise.allSettled([findJob(name, ref)]);
-  if (job === undefined) return "It could not be looked up, and is dropped if its id is taken. ";
-  if (job.outcome !== "duplicate" && job.duplicateOf === undefined) return "";
+  if (job === undefined) return `${SENT_TEXT} It could not be looked up, and is dropped if its id is taken.`;
+  if (job.outcome !== "duplicate" && job.duplicateOf === undefined) return SENT_TEXT;
+  if (isInDoubt) return describeTakenId(isInDoubt);
   const original = job.duplicateOf ?? "an earlier job";
   throw new Error(`The job was dropped as a duplicate of ${original}, which has the id "${id}". To send it, enter another id.`);
 }
 
-function showSent(name, ref, doubt = "") {
-  showToast([`The job is sent. ${doubt}`, element("a", { href: queueHref(name, { job: ref }) }, "Show it")]);
+function describeTakenId(isInDoubt) {
+  return isInDoubt
+    ? "The queue has a job with this id, probably from the earlier request, so no second one runs."
+    : "A newer job has this id, so no other was sent.";
+}
+
+function showJob(name, ref, text) {
+  showToast([`${text} `, element("a", { href: queueHref(name, { job: ref }) }, "Show it")]);
 }

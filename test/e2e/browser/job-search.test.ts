@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page, Route } from "playwright-core";
 import { PermanentError, PicoClient } from "../../../src/client/index.ts";
+import { refPrefixOf } from "../../../src/wire/jobs.ts";
 import type { QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
 import { eventually } from "../../support/eventually.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
@@ -218,10 +219,9 @@ describeInBrowser("finding jobs", () => {
       await button(page, "Resend 1 matching").click();
       await page.getByText("This includes 1 job that had succeeded").waitFor();
       await button(page, "Resend").click();
-      await page.getByText("Resent 1 finished job.").waitFor();
-      const copy = () => ({ ...content, headers: expect.arrayContaining(content.headers) });
-      expect(await jobsOf("orders", "ready")).toMatchObject([copy(), copy()]);
-      expect([(await queue.receive({ max: 5 })).length, await dashboard.hasRun(page)]).toEqual([2, false]);
+      await page.getByText("Resent 0 finished jobs. 1 not sent, because a newer job has the same id.").waitFor();
+      expect(await jobsOf("orders", "ready")).toMatchObject([{ ...content, headers: expect.arrayContaining(content.headers) }]);
+      expect([(await queue.receive({ max: 5 })).map(({ id }) => id), await dashboard.hasRun(page)]).toEqual([["first"], false]);
     },
     TEST_MS_MAX,
   );
@@ -231,7 +231,12 @@ describeInBrowser("finding jobs", () => {
     async () => {
       const queue = await createQueue("undone", { finishedJobs: "/undone-ends" });
       const jobs = ["a", "b", "c", "b", "d", "e"].map((id, at) => {
-        const ending = { queue: "undone", ref: `q-0-${at + 8}-1700000000000`, sentAtMs: 1_700_000_000_000, outcome: "purged" };
+        const ending = {
+          queue: "undone",
+          ref: `${refPrefixOf("undone")}-0-${at + 8}-1700000000000`,
+          sentAtMs: 1_700_000_000_000,
+          outcome: "purged",
+        };
         return { key: "anna", body: JSON.stringify({ ...ending, id, output: true, body: at }) };
       });
       const ends = new PicoClient({ url: dashboard.picoUrl }).stream("/undone-ends");

@@ -2,6 +2,7 @@
 import { openDialog, showToast } from "../../dialogs.js";
 import { element } from "../../dom.js";
 import { cancelJob, changeJob } from "../api.js";
+import { isRemoved } from "../change-checks.js";
 import { takenMessagesNoteOf } from "../errors/summary.js";
 import { nameOf } from "../job/job-facts.js";
 import { keptCopiesNote, WORKFLOW_TEXT } from "./what-stays.js";
@@ -24,8 +25,10 @@ const DISCARD = {
 /** A letter that is redriven while the dialog is open is left alone. */
 export function openCancelDialog(name, job, queue, onDone) {
   const { title, text, submitLabel, done, apply } = job.state === "dead" ? DISCARD : CANCEL;
-  const submit = async () => {
-    showChange(job, await apply(name, job), done);
+  const submit = async ({ isInDoubt }) => {
+    const change = await apply(name, job);
+    const changed = change.changed || (isInDoubt && (await isRemoved(name, job)));
+    showChange(job, { ...change, changed }, done);
     await onDone();
   };
   const note = takenMessagesNoteOf(job);

@@ -11,7 +11,7 @@ export function openCreateQueueDialog(navigate) {
   const attempts = element("input", { type: "text", inputmode: "numeric" });
   const lease = element("input", { type: "number", min: "1", max: String(12 * 3600), step: "any" });
   const ordered = element("input", { type: "checkbox" });
-  const submit = async () => {
+  const submit = async ({ isInDoubt }) => {
     const queue = name.value.trim();
     const attemptsMax = typedCount(attempts);
     if (attemptsMax === 0) throw new Error("Attempts: enter at least 1, or nothing for the default.");
@@ -21,7 +21,8 @@ export function openCreateQueueDialog(navigate) {
       ...(lease.value !== "" && { leaseMs: Math.round(1000 * lease.valueAsNumber) }),
       ...(ordered.checked && { ordered: true }),
     });
-    showToast(isNew ? `Created ${queue}` : `${queue} exists already, and was not changed`);
+    if (isNew) showToast(`Created ${queue}`);
+    else showToast(isInDoubt ? `${queue} exists, with these settings` : `${queue} exists already, and was not changed`);
     navigate(queueHref(queue));
   };
   const content = [

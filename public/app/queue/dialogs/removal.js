@@ -7,7 +7,7 @@ import { formatCount, formatNumberOf } from "../../format.js";
 import { feedingQueueWarning } from "../../pages/removal-warnings.js";
 import { purgeQueue } from "../api.js";
 import { openDeleteDialog } from "./delete-queue.js";
-import { keptCopiesNote, WORKFLOW_TEXT } from "./what-stays.js";
+import { keptCopiesNote, takenMessagesWarning, WORKFLOW_TEXT } from "./what-stays.js";
 
 const SUMMARY = "A purge discards the ready, leased and delayed jobs. A delete also removes the queue itself.";
 export const PROTECTED_TEXT = "The queue is protected, so it cannot be emptied or deleted. Turn off the protection first.";
@@ -32,15 +32,16 @@ export function makeRemovalPanel(name, { refresh, navigate }) {
   return { node: element("section", { class: "panel" }, parts), show };
 }
 
-/** Returns the number of jobs, or of dead letters, that were discarded. Like `pico queue purge`, it names the readers for which records stay. */
-export async function purgeAndNameReaders(name, { dead }) {
+/** Discards the jobs or the dead letters, and says how many. Like `pico queue purge`, it names the readers for which records stay. */
+export async function purgeAndReport(name, { dead, isInDoubt }) {
   const { purged, readers = [] } = await purgeQueue(name, dead);
   const names = readers
     .slice(0, NAMED_READERS_MAX)
     .map((reader) => (reader.name === null ? `a ${reader.kind}` : `the ${reader.kind} ${reader.name}`));
   if (readers.length > names.length) names.push(formatNumberOf(readers.length - names.length, "other reader"));
   if (names.length > 0) showToast(`The records stay until they are read by ${names.join(", ")}`);
-  return purged;
+  const count = formatNumberOf(purged, dead ? "dead letter" : "job");
+  showToast(isInDoubt ? `All are discarded: ${count} now, and any others by the earlier request` : `Discarded ${count}`);
 }
 
 const countUnfinished = ({ ready, leased, delayed }) => formatNumberOf(ready + leased + delayed, "unfinished job");
@@ -54,13 +55,14 @@ function openPurge(name, queue, refresh) {
     fields: [
       element("p", {}, `The queue has ${countUnfinished(queue)}. Any job that is sent before you confirm is included.`),
       element("p", {}, WORKFLOW_TEXT),
+      takenMessagesWarning(queue),
       element("p", {}, `Its own dead letters stay (${formatCount(queue.dead)}), and its schedules go on sending jobs.`),
       keptCopiesNote(queue, { isCancel: false }),
       queue.trim && feedingQueueWarning(queue),
     ],
     submitLabel: "Purge permanently",
-    submit: async () => {
-      showToast(`Discarded ${formatNumberOf(await purgeAndNameReaders(name, { dead: false }), "job")}`);
+    submit: async ({ isInDoubt }) => {
+      await purgeAndReport(name, { dead: false, isInDoubt });
       await refresh();
     },
   });

@@ -1,11 +1,13 @@
 /**
- * The dialog that sends a signal to a waiting job, or replaces an invalid one. Only the job's worker can check a value. So the dialog
- * watches the job for a moment, and stays open if the worker rejects the value.
+ * The dialogs that send a signal to a job, or replace an invalid one. Only the job's worker can check a value. So if the job waits for
+ * the signal, the dialog watches it for a moment, and stays open if the worker rejects the value.
  */
 import { pause } from "../../backoff.js";
 import { openDialog, showToast } from "../../dialogs.js";
-import { element, field, setText } from "../../dom.js";
+import { element, field, setText, textInput } from "../../dom.js";
+import { findJsonProblem } from "../../json-problem.js";
 import { errorMessage } from "../../requests.js";
+import { typedText } from "../../typed-values.js";
 import { changeJob, findJob, signalJob } from "../api.js";
 import { summarizeError } from "../errors/summary.js";
 import { findInvalidSignal, hasFailedOnSignal } from "../invalid-signal.js";
@@ -17,6 +19,7 @@ const VALUE_CHARACTERS_MAX = 200;
 const TOO_LATE_TEXT = "It is too late: the job has ended, or this wait has timed out or got another value.";
 const UNDECIDED_TEXT =
   "This wait has timed out or got another value. If that value is invalid, send this one again once the job has failed.";
+const IN_DOUBT_TEXT = "The job is past this wait. Its timeline shows whether it has got the signal from the earlier request.";
 const FINAL_TEXT =
   "The signal cannot be replaced. The job has stored steps that may depend on the signal, " +
   "so change the handler to accept its value and redrive the job, or discard the job.";
@@ -33,11 +36,29 @@ export async function openSignalDialog(queue, job, refresh) {
     node,
     choiceBox,
   ];
-  const submit = () => send(queue, job, choice.value, readJson(value.value), refresh);
+  const submit = ({ isInDoubt }) => send(queue, job, { name: choice.value, valueJson: readJson(value.value), isInDoubt }, refresh);
   openDialog({ title: "Send the signal", subject: [job.ref, job.wait.name], content, submitLabel: "Send", submit });
   const others = (await readOpenWaits(queue, job)).filter(({ type, name }) => type === "wait" && name !== job.wait.name);
   choice.append(...others.map(optionOf));
   if (others.length > 0) choiceBox.append(field("Signal", choice, "The job has several open waits."));
+}
+
+/** For a job that is not known to wait for a signal, so the user names it. */
+export function openEarlySignalDialog(queue, job, refresh) {
+  const name = textInput();
+  const { node, value } = makeValueField();
+  const content = [
+    element("p", {}, "The job keeps the signal until it waits for that name. It cannot be undone."),
+    field("Signal", name, "The name that the handler waits for. The name of a sleep ends that sleep."),
+    node,
+  ];
+  const submit = async ({ isInDoubt }) => {
+    if (!(await signalJob(queue, job.ref, typedText(name), readJson(value.value))))
+      throw new Error(isInDoubt ? IN_DOUBT_TEXT : TOO_LATE_TEXT);
+    showToast(`The signal is stored. The job gets it in its wait for "${typedText(name)}"`);
+    await refresh();
+  };
+  openDialog({ title: "Send a signal", subject: job.ref, content, submitLabel: "Send", isReady: () => typedText(name) !== "", submit });
 }
 
 /** Rejects if the job no longer has an invalid signal. Opens nothing once `signal` aborts. */
@@ -54,7 +75,7 @@ export async function openReplaceSignalDialog(queue, job, refresh, signal) {
     node,
     element("p", { class: "hint" }, "The job then goes on from its wait, and repeats no stored step. A dead job is redriven."),
   ];
-  const submit = () => send(queue, job, invalid.name, readJson(value.value), refresh);
+  const submit = ({ isInDoubt }) => send(queue, job, { name: invalid.name, valueJson: readJson(value.value), isInDoubt }, refresh);
   openDialog({ title: "Replace the signal", subject: [job.ref, invalid.name], content, submitLabel: "Send", submit });
 }
 
@@ -77,18 +98,16 @@ function makeValueField() {
 function readJson(text) {
   if (text.trim() === "") return "true";
   if (text.trim() === "null") throw new Error("The value null would look like the wait's timeout. Enter another, or none to send true.");
-  try {
-    JSON.parse(text);
-    return text;
-  } catch (error) {
-    throw new Error(`The value is not JSON (${error.message}). Put a string in double quotes.`, { cause: error });
-  }
+  const problem = findJsonProblem(text);
+  if (problem !== null) throw new Error(`The value ${problem}. Put a string in double quotes.`);
+  return text;
 }
 
-async function send(queue, listed, name, valueJson, refresh) {
+async function send(queue, listed, { name, valueJson, isInDoubt }, refresh) {
   if (!(await signalJob(queue, listed.ref, name, valueJson))) {
     const job = await findJob(queue, listed.ref);
     if ((await findInvalidSignal(queue, job))?.name === name) throw new Error(FINAL_TEXT);
+    if (isInDoubt) throw new Error(IN_DOUBT_TEXT);
     throw new Error(job.state === "ready" || job.state === "leased" ? UNDECIDED_TEXT : TOO_LATE_TEXT);
   }
   const [{ value: outcome, reason }] = await Promise.allSettled([followJob(queue, listed.ref)]);

@@ -1,7 +1,7 @@
 /** Scans a queue's dead letters for their errors, newest first. It keeps only what a group and a redrive need, so it can hold many. */
 import { waitingOutLimits } from "../../requests.js";
 import { listJobs } from "../api.js";
-import { summarizeError } from "./summary.js";
+import { summarizeError, takenMessagesNoteOf } from "./summary.js";
 
 const PAGE_LETTERS = 1000;
 
@@ -37,7 +37,7 @@ export class ErrorScan {
     return messages.map(({ error = "", ...letter }) => ({
       ...letter,
       // A part of a string would keep all of it in memory.
-      error: structuredClone(summarizeError(error)),
+      error: structuredClone(`${summarizeError(error)}\n${takenMessagesNoteOf({ error })}`.trimEnd()),
       isBrief: true,
     }));
   }

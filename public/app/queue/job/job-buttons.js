@@ -9,7 +9,7 @@ import { openCancelDialog, showChange } from "../dialogs/cancel-job.js";
 import { confirmRedrive, lateRedriveWarning } from "../dialogs/redrive-child.js";
 import { showRedriveReport } from "../dialogs/redrive-report.js";
 import { openEditDialog } from "../dialogs/rerun-job.js";
-import { confirmRunWithInvalidSignal, openReplaceSignalDialog, openSignalDialog } from "../dialogs/send-signal.js";
+import { confirmRunWithInvalidSignal, openEarlySignalDialog, openReplaceSignalDialog, openSignalDialog } from "../dialogs/send-signal.js";
 import { findInvalidSignal, hasFailedOnSignal } from "../invalid-signal.js";
 import { canSendAgain, openSendAgainDialog } from "../sending.js";
 import { nameOf } from "./job-facts.js";
@@ -21,9 +21,10 @@ const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
 
 /**
  * `onChanged` gets the jobs that a button has acted on. `currentSignal` returns a signal that aborts when the user leaves the buttons' page,
- * so that a dialog which needs a lookup does not open over another. Returns `{ node, show(job, queue) }`.
+ * so that a dialog which needs a lookup does not open over another. A row offers a signal only to a job that waits for one, because most
+ * jobs never do. Returns `{ node, show(job, queue) }`.
  */
-export function makeJobButtons(name, onChanged, currentSignal) {
+export function makeJobButtons(name, onChanged, currentSignal, { isOnPage = false } = {}) {
   let job;
   let queue;
   const node = element("div", { class: "acts" });
@@ -59,10 +60,10 @@ export function makeJobButtons(name, onChanged, currentSignal) {
   const timeOut = () => {
     // The job may get its signal, and reach its next wait, while the dialog is open.
     const shown = job;
-    confirmTimeout(shown.wait, async () => {
+    confirmTimeout(shown.wait, async ({ isInDoubt }) => {
       const isTimedOut = await timeOutWait(name, shown.ref, shown.wait.name);
-      if (!isTimedOut) throw new Error("the job is no longer in this wait, so nothing was changed");
-      showToast("The wait has timed out");
+      if (!isTimedOut && !isInDoubt) throw new Error("the job is no longer in this wait, so nothing was changed");
+      showToast(isTimedOut ? "The wait has timed out" : "The wait is over. The job's timeline shows how it has ended");
       await refresh();
     });
   };
@@ -83,7 +84,9 @@ export function makeJobButtons(name, onChanged, currentSignal) {
       ].filter(Boolean);
     }
     const replaceSignal = () => openAfterLookup(openReplaceSignalDialog);
+    const sendEarly = () => openEarlySignalDialog(name, job, refresh);
     return [
+      isOnPage && job.state !== "dead" && !canReplaceSignal(job) && actionButton("Send signal", REQUESTS.signalJob, sendEarly),
       canReplaceSignal(job) && actionButton("Replace signal", REQUESTS.signalJob, replaceSignal),
       canRetry(job) && actionButton(RETRY_LABELS[job.state], job.state === "dead" ? REQUESTS.redriveJob : REQUESTS.retryJob, retry),
       job.state === "dead" && actionButton("Edit", REQUESTS.rerunJob, edit),

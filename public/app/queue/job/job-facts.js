@@ -5,12 +5,15 @@ import { summarizeError } from "../errors/summary.js";
 import { hasFailedOnSignal } from "../invalid-signal.js";
 import { showOutcome } from "../outcomes.js";
 import { parseRef } from "../refs.js";
-import { GENERATED_ID } from "../sending.js";
 import { describeChildren } from "../timeline/job-call.js";
 import { describeWait, showDelayReason } from "./job-wait.js";
 import { isRunEndUnknown, runEndOf } from "./run-end.js";
 
 const COPY_HEADERS = ["pico-first-ref", "pico-first-message-id", "pico-rerun", "sqs:id"];
+/** Release 0.11.0 has made ids without "pico-". */
+const DASHBOARD_ID = /^(?:pico-)?dashboard-/;
+/** The id of a schedule's job ends with the schedule's name. */
+const SCHEDULE_ID = /^(?:tick-\d+-\d{13}-|run-\d+-[\w-]+:)(.+)$/s;
 const PREVIEW_CHARACTERS = 200;
 const NAME_CHARACTERS = 120;
 
@@ -55,9 +58,9 @@ export function stateLabelOf({ state, outcome, lost, movedTo, replacedBy, duplic
   return outcome ?? absence ?? (duplicateOf === undefined ? "done" : "duplicate");
 }
 
-/** Returns the job's best name, and then its others: its id, its key and its position. */
+/** Returns the job's best name, and then its others: its id or its schedule, its key and its position. */
 export function namesOf(job) {
-  const id = ownIdOf(job);
+  const id = ownIdOf(job) ?? scheduleOf(job);
   const key = keyOf(job);
   const names = [id && shortened(id), key && (id ? `key ${shortened(key)}` : shortened(key)), positionOf(job)];
   return names.filter(Boolean);
@@ -65,18 +68,23 @@ export function namesOf(job) {
 
 /** A key would not do, because many jobs may share it. */
 export function nameOf(job) {
-  return shortened(ownIdOf(job) || positionOf(job));
+  const schedule = scheduleOf(job);
+  return schedule === undefined ? shortened(ownIdOf(job) || positionOf(job)) : `${shortened(schedule)} ${positionOf(job)}`;
 }
 
 export function titleOf(job) {
   return `Job ${nameOf(job)}`;
 }
 
-/** Leaves out an id that the dashboard or a call has made up. */
-function ownIdOf(job) {
+/** Leaves out an id that the dashboard, a schedule or a call has made up. */
+export function ownIdOf(job) {
   const id = idOf(job);
-  const isGenerated = GENERATED_ID.test(id ?? "") || (job.parent !== undefined && id?.startsWith(job.parent));
-  return isGenerated ? undefined : id;
+  const isGenerated = DASHBOARD_ID.test(id ?? "") || (job.parent !== undefined && id?.startsWith(job.parent));
+  return isGenerated || scheduleOf(job) !== undefined ? undefined : id;
+}
+
+function scheduleOf(job) {
+  return SCHEDULE_ID.exec(idOf(job) ?? "")?.[1];
 }
 
 /** A finished job has only its reference, in which the first partition of a topic looks like a stream. */

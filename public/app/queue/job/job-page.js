@@ -31,7 +31,7 @@ export function makeJobPage({ name, job: ref, died }, { listHref, onChanged, ref
   const title = element("h1", { tabindex: "-1", class: "mono" }, "Job");
   const tag = element("span", { class: "tag", role: "status", hidden: true });
   const status = element("span", { class: "job-facts" });
-  const buttons = makeJobButtons(name, onChanged, () => signal);
+  const buttons = makeJobButtons(name, onChanged, () => signal, { isOnPage: true });
   const heading = element(
     "div",
     { class: "stream-title" },

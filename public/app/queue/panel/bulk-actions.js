@@ -6,10 +6,12 @@ import { checkboxRow, element, setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
 import { errorMessage } from "../../requests.js";
 import { cancelJobs, changeJob, findAbandoned, listAllJobs, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
+import { hasGoneOn, isRemoved } from "../change-checks.js";
 import { describeSkippedLetters } from "../dialogs/redrive-report.js";
-import { PROTECTED_TEXT, purgeAndNameReaders } from "../dialogs/removal.js";
-import { keptCopiesNote, WORKFLOW_TEXT } from "../dialogs/what-stays.js";
+import { PROTECTED_TEXT, purgeAndReport } from "../dialogs/removal.js";
+import { keptCopiesNote, takenMessagesWarning, WORKFLOW_TEXT } from "../dialogs/what-stays.js";
 import { countLines } from "../errors/groups.js";
+import { takenMessagesNoteOf } from "../errors/summary.js";
 import { waitsForOthers } from "../job/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
 import { makeRun } from "./bulk-run.js";
@@ -28,6 +30,7 @@ const changing = (change) => async (name, job) => (await changeJob(name, job, ch
  * One with `withholding` runs inside that function, so that changing one job does not start the next. One with `applyToBatch` takes
  * many jobs with each request, for as long as that gets any done. `withChildren` returns the variant that a checkbox chooses.
  * `narrow` drops the jobs that the action reaches through others, and `findSkipped` finds the children that it must leave.
+ * `wasApplied` tells whether an earlier request has changed a job, and `unchanged` says why the others were not changed.
  * `describeOthers` adds to the final report, and `showReport` shows that in place of a toast.
  */
 const RUN = {
@@ -40,6 +43,7 @@ const RUN = {
   left: "waiting for a signal or for children",
   apply: changing("retry"),
   applyToBatch: retryJobs,
+  wasApplied: hasGoneOn,
 };
 const CANCEL = {
   verb: "Cancel",
@@ -51,6 +55,7 @@ const CANCEL = {
   warningFor: describeWorkflows,
   apply: changing("cancel"),
   applyToBatch: cancelJobs,
+  wasApplied: isRemoved,
   withholding: whileWithheld,
 };
 const REDRIVE = {
@@ -60,6 +65,8 @@ const REDRIVE = {
   text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first. A job stays dead if a newer one has taken its id, or if its parent may have gone on without it.",
   apply: changing("retry"),
   applyToBatch: retryJobs,
+  wasApplied: hasGoneOn,
+  unchanged: "had been redriven or discarded already",
   makeRunForAll: makeRedriveOfAll,
   findSkipped: findAbandoned,
   withholding: whileLettersWithheld,
@@ -73,10 +80,14 @@ const DISCARD = {
   submitLabel: "Discard permanently",
   text: "They are removed permanently, with their unfinished children, and can then no longer be redriven. The queue's other jobs stay.",
   isDanger: true,
+  warningFor: describeTakers,
   apply: changing("cancel"),
   applyToBatch: cancelJobs,
-  makeRunForAll: (name) => async () =>
-    showToast(`Discarded ${formatNumberOf(await purgeAndNameReaders(name, { dead: true }), "dead letter")}`),
+  wasApplied: isRemoved,
+  makeRunForAll:
+    (name) =>
+    ({ isInDoubt }) =>
+      purgeAndReport(name, { dead: true, isInDoubt }),
   withholding: whileWithheld,
 };
 const RESEND = {
@@ -87,7 +98,9 @@ const RESEND = {
   warningFor: describeSuccesses,
   select: selectForResend,
   left: "(already resent, dead, with a repeated id or without a stored body)",
-  apply: (name, job) => resend(name, job).then(() => true),
+  apply: resend,
+  wasApplied: () => true,
+  unchanged: "not sent, because a newer job has the same id",
   keepsOrder: true,
 };
 const ACTIONS = { ready: [CANCEL], leased: [CANCEL], delayed: [RUN, CANCEL], dead: [REDRIVE, DISCARD], done: [RESEND] };
@@ -149,6 +162,13 @@ function describeWorkflows(jobs) {
   return length === 0 ? null : `This ends ${formatNumberOf(length, "half-finished workflow")}.`;
 }
 
+/** Returns null if none of the letters holds messages. */
+function describeTakers(letters) {
+  const { length } = letters.filter((letter) => takenMessagesNoteOf(letter) !== "");
+  if (length === 0) return null;
+  return `This also deletes the later messages that ${formatCount(length)} of these jobs had taken, which are among their steps.`;
+}
+
 /** Returns null if the action would apply to no job. */
 function labelOf(action, { count, matches }) {
   // Only the list shows how many jobs an action accepts, so that count has to wait for the dialog.
@@ -178,13 +198,14 @@ function takesChildren(offer) {
 }
 
 function confirmAll(request, count) {
-  const { name, action, noun, onChanged } = request;
+  const { name, queue, action, noun, onChanged } = request;
+  const warning = action.isDanger && takenMessagesWarning(queue);
   const note = element("p", {}, `The queue has ${formatNumberOf(count, noun)}. Any job that dies before you confirm is included.`);
   const offer = offerChildren(action, { isChecked: true });
   const progress = element("p", { class: "list-status" });
   const run = action.makeRunForAll(name, progress);
-  confirm(request, `${action.verb} all ${noun}s`, [note, offer?.node, progress], async () => {
-    await run({ withChildren: offer?.input.checked === true });
+  confirm(request, `${action.verb} all ${noun}s`, [warning, note, offer?.node, progress], async ({ isInDoubt }) => {
+    await run({ withChildren: offer?.input.checked === true, isInDoubt });
     await onChanged([]);
   });
 }
@@ -203,6 +224,10 @@ function confirmEach(request, candidates) {
   const jobs = acceptedBy(action, candidates);
   const leftCount = candidates.length - jobs.length;
   const left = leftCount > 0 && `${formatNumberOf(leftCount, "job")} ${action.left}`;
+  if (jobs.length === 0) {
+    showToast(left ? `Nothing to ${action.verb.toLowerCase()}: the tab has only ${left}.` : `No ${noun} is left.`);
+    return;
+  }
   // Taking children along goes letter by letter, so it is preset only if a letter has died in a step or a call.
   const offer = offerChildren(action, { isChecked: jobs.some(({ failedStep }) => failedStep !== undefined) });
   const progress = element("p", { class: "list-status" }, IN_PARTS_TEXT);
@@ -210,6 +235,7 @@ function confirmEach(request, candidates) {
   if (request.isPartial) notes.unshift(element("p", {}, `Not every ${noun} has been looked at. Any matches among the others are left.`));
   if (request.state === "dead") notes.unshift(listErrors(jobs));
   const warning = (action.keepsOrder && request.orderWarning?.()) || action.warningFor?.(jobs);
+  if (action === CANCEL) notes.unshift(takenMessagesWarning(request.queue));
   if (warning) notes.unshift(element("p", { class: "warning" }, warning));
   const startRun = async () => {
     const skipped = (await action.findSkipped?.(request.name, jobs)) ?? new Set();

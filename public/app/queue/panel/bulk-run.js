@@ -2,6 +2,7 @@
 import { showToast } from "../../dialogs.js";
 import { setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
+import { mayHaveTakenEffect } from "../../lost-responses.js";
 import { mapLimited } from "../../map-limited.js";
 import { waitingOutLimits } from "../../requests.js";
 
@@ -19,35 +20,53 @@ function lanesOf({ keepsOrder }, jobs) {
   return [...lanes.values()];
 }
 
-/** Returns the dialog's `submit`. After a failure, a further call goes on with the remaining jobs. `left` names any that the action leaves. */
+/**
+ * Returns the dialog's `submit`. After a failure, a further call goes on with the remaining jobs. `left` names any that the action leaves.
+ * A job is in doubt from a request that may have changed it, until a repeat changes it or the action's `wasApplied` decides.
+ */
 export function makeRun({ name, action, noun, onChanged }, chosenJobs, { dialog, progress, left }) {
   const jobs = action.narrow?.(chosenJobs) ?? chosenJobs;
   const remaining = new Set(jobs);
+  const inDoubt = new Set();
   let changedCount = 0;
 
   const report = () => {
     const movedCount = jobs.length - remaining.size - changedCount;
     const sentences = [
-      `${action.done} ${formatNumberOf(changedCount, noun)}${action.describeOthers?.() ?? ""}${left ? `, and left ${left}` : ""}.`,
-      movedCount > 0 && `${formatCount(movedCount)} had moved on.`,
-      remaining.size > 0 && `${formatCount(remaining.size)} not done.`,
+      (changedCount > 0 || inDoubt.size === 0) &&
+        `${action.done} ${formatNumberOf(changedCount, noun)}${action.describeOthers?.() ?? ""}${left ? `, and left ${left}` : ""}.`,
+      movedCount > 0 && `${formatCount(movedCount)} ${action.unchanged ?? "had moved on"}.`,
+      inDoubt.size > 0 && `${formatCount(inDoubt.size)} may be done.${dialog.open ? " Confirm again to find out." : ""}`,
+      remaining.size > inDoubt.size && `${formatCount(remaining.size - inDoubt.size)} not done.`,
     ];
     return sentences.filter(Boolean).join(" ");
   };
   const noteDone = (job, isChanged) => {
     if (isChanged) changedCount += 1;
     remaining.delete(job);
+    inDoubt.delete(job);
     setText(progress, `${formatCount(jobs.length - remaining.size)} of ${formatCount(jobs.length)} done`);
   };
+  const noteUnchanged = async (job) => noteDone(job, inDoubt.has(job) && (await action.wasApplied(name, job)));
+  const notingDoubt = (sentJobs, request) =>
+    request.catch((error) => {
+      if (mayHaveTakenEffect(error)) for (const job of sentJobs) inDoubt.add(job);
+      throw error;
+    });
   const applyTo = async (job) => {
-    if (dialog.open) noteDone(job, await action.apply(name, job));
+    if (!dialog.open) return;
+    if (await notingDoubt([job], action.apply(name, job))) noteDone(job, true);
+    else await noteUnchanged(job);
   };
   const applyInBatches = async () => {
     while (action.applyToBatch !== undefined && remaining.size >= BATCH_JOBS_MIN && dialog.open) {
       const batch = [...remaining].slice(0, BATCH_JOBS_MAX);
-      const responses = await action.applyToBatch(name, batch);
-      if (responses.every(({ status }) => status === "alone")) return;
-      for (const [at, { status }] of responses.entries()) if (status !== "alone") noteDone(batch[at], status === "changed");
+      const responses = await notingDoubt(batch, action.applyToBatch(name, batch));
+      const outcomes = responses.map((response, at) => ({ ...response, job: batch[at] }));
+      for (const { job, mayHaveChanged } of outcomes) if (mayHaveChanged) inDoubt.add(job);
+      if (outcomes.every(({ status }) => status === "alone")) return;
+      for (const { job, status } of outcomes) if (status === "changed") noteDone(job, true);
+      for (const { job, status } of outcomes) if (status === "unchanged") await noteUnchanged(job);
     }
   };
   return async () => {

@@ -37,8 +37,10 @@ export function describeResent(matches) {
   return length === 0 ? "" : `${formatCount(length)} already resent`;
 }
 
-export function resend(name, job) {
-  return sendOnce(job, newJobId(), (id) => sendAgain(name, job, id));
+/** Returns false if a newer job has this one's id. */
+export async function resend(name, job) {
+  const sent = await sendOnce(job, newJobId(), (id) => sendAgain(name, job, id));
+  return sent?.isIdTaken !== true;
 }
 
 function bySending(left, right) {

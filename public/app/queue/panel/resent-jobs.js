@@ -14,13 +14,17 @@ export function wasResent(job) {
   return sends.get(keyOf(job)) === SENT;
 }
 
-/** Calls `send` with an id. A send that has failed may still be stored, so its repeat gets the same id, and not `newId`. */
+/**
+ * Calls `send` with an id, and returns its result, or null if the job has been resent. A send that has failed may still be stored, so its
+ * repeat gets the same id, and not `newId`.
+ */
 export async function sendOnce(job, newId, send) {
   const key = keyOf(job);
-  if (wasResent(job)) return;
+  if (wasResent(job)) return null;
   if (!sends.has(key)) sends.set(key, newId);
   if (sends.size > REMEMBERED_JOBS_MAX) sends.delete(sends.keys().next().value);
-  await send(sends.get(key));
+  const result = await send(sends.get(key));
   // The user may have logged out meanwhile.
   if (sends.has(key)) sends.set(key, SENT);
+  return result;
 }

@@ -26,11 +26,15 @@ export function openScheduleDialog(queue, schedule, reload) {
     if (!hasOneKind) throw new Error("Enter either a cron expression or an interval, and leave the other empty.");
     return timing;
   };
-  const add = async () => {
+  /** The name under which this dialog may have stored a schedule already, if the response was lost. */
+  let sentName = null;
+  const add = async (isInDoubt) => {
     const newName = typedText(name);
-    if (await hasSchedule(queue, newName)) {
+    const isRepeat = isInDoubt && newName === sentName;
+    if (!isRepeat && (await hasSchedule(queue, newName))) {
       throw new Error(`The queue already has a schedule named ${newName}. Edit that one, or choose another name.`);
     }
+    sentName = newName;
     return putSchedule(queue, newName, { ...readTiming(), ...editor.read() });
   };
   const change = async (isChanged) => {
@@ -61,8 +65,8 @@ export function openScheduleDialog(queue, schedule, reload) {
     ],
     submitLabel: "Save",
     isReady: () => schedule !== null || typedText(name) !== "",
-    submit: async ({ isChanged }) => {
-      const { warning } = await (schedule === null ? add() : change(isChanged));
+    submit: async ({ isChanged, isInDoubt }) => {
+      const { warning } = await (schedule === null ? add(isInDoubt) : change(isChanged));
       if (warning !== undefined) showToast(warning);
       await reload();
     },
