@@ -5,7 +5,7 @@ import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 describeInBrowser("subscriptions", () => {
   test(
-    "the overview names one that makes no progress, and has no link to its hidden stream",
+    "the overview names one that makes no progress",
     async () => {
       await using dashboard = await Dashboard.start();
       await using webhook = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response("ok") });
