@@ -12,8 +12,9 @@ test("a first backoff above the longest is refused, with both values", () => {
   expect(() => changedSettings("mail", current, { backoffMaxMs: 4000 })).toThrow("of 4 s");
 });
 
-test("a long first backoff is accepted if no longest one has been chosen", () => {
+test("either backoff is accepted if the other has not been chosen", () => {
   expect(created({ backoffMs: 3_600_000 }).backoffMs).toBe(3_600_000);
+  expect(created({ backoffMaxMs: 200 }).backoffMaxMs).toBe(200);
 });
 
 test("a queue that has stored a first backoff above the longest can be ensured and changed", () => {
