@@ -28,7 +28,7 @@ const POLL_MS = 20;
 interface Visit {
   readonly what: string;
   readonly hash: string;
-  /** The text that shows that the page is complete. */
+  /** A pattern for the text that shows that the page has finished loading. */
   readonly shows: string;
   /** The dead letters that the first row must have. */
   readonly firstDead?: number;
@@ -47,9 +47,9 @@ const VISITS: readonly Visit[] = [
     firstDead: DEAD_LETTERS_MAX,
   },
   {
-    what: "all queues by the oldest job",
+    what: "by the oldest job, until the sort ends or pauses",
     hash: "#/queues?sort=-oldest",
-    shows: "Sorted across all",
+    shows: "The figures are from",
   },
   {
     what: "an id in 100 named queues",
@@ -57,9 +57,9 @@ const VISITS: readonly Visit[] = [
     shows: "Jobs with the id order-199",
   },
   {
-    what: "an unknown id in all queues",
+    what: "an unknown id, until the search ends or pauses",
     hash: "#/queues?id=unknown",
-    shows: "No job found with the id",
+    shows: "No job found with the id|Not found so far",
   },
 ];
 
@@ -134,9 +134,9 @@ async function measure(): Promise<void> {
 }
 
 /** It polls in the page, because a locator's retries come up to half a second apart. */
-async function untilShown(page: Page, text: string): Promise<void> {
+async function untilShown(page: Page, pattern: string): Promise<void> {
   await page.evaluate(`new Promise((resolve, reject) => {
-    setInterval(() => document.body.textContent.includes(${JSON.stringify(text)}) && resolve(), ${POLL_MS});
+    setInterval(() => new RegExp(${JSON.stringify(pattern)}).test(document.body.textContent) && resolve(), ${POLL_MS});
     setTimeout(() => reject(new Error("the page is still not complete: " + document.body.innerText.slice(-300))), ${PAGE_MS_MAX});
   })`);
 }

@@ -18,13 +18,14 @@ export function makeSortNote(noun, onRefresh) {
   return { node, show };
 }
 
-function sentencesOf(noun, { total, isCut, uncheckedCount, failedCount, isSorting, readAtMs }) {
+function sentencesOf(noun, { total, isCut, uncheckedCount, failedCount, isShortOfMemory, isSorting, readAtMs }) {
   const all = formatNumberOf(total, noun);
   if (isSorting) return [`Sorting: ${formatCount(uncheckedCount)} of ${all} have yet to be checked…`];
   const sentences = [];
   if (isCut) sentences.push(`Only the first ${all} are included, so search for a part of the list.`);
   if (uncheckedCount > 0)
     sentences.push(`This sort is incomplete: ${formatCount(uncheckedCount)} of ${all} were not checked, and may belong here.`);
+  if (uncheckedCount > 0 && isShortOfMemory) sentences.push("The node is short of memory, so each refresh checks only some more.");
   if (failedCount > 0) sentences.push(`${formatCount(failedCount)} of ${all} could not be read, and come last.`);
   if (sentences.length === 0) sentences.push(`Sorted across all ${all}.`);
   if (readAtMs !== null) sentences.push(`The figures are from ${formatClock(readAtMs)}.`);

@@ -32,7 +32,7 @@ export function makeSummaryList({ noun, path, queryOf, columns, sortKeys, hrefOf
   const pager = makeListPager(hrefOf, navigate);
   const note = makeSortNote(noun, () => void load());
 
-  const showPage = ({ rows, next, sorted }, { isSorting = false } = {}) => {
+  const showPage = ({ rows, next, sorted, isShortOfMemory }, { isSorting = false } = {}) => {
     const isEmpty = rows.length === 0 && (sorted?.uncheckedCount ?? 0) === 0;
     isRefreshed = sorted === undefined || sorted.total <= REFRESHED_SORT_ROWS_MAX;
     renderWhenChanged(body, rows, () => rows.map((row) => tableRow(columns, row)));
@@ -41,7 +41,7 @@ export function makeSummaryList({ noun, path, queryOf, columns, sortKeys, hrefOf
     if (isEmpty) renderWhenChanged(empty, current, () => [...emptyState(current), ...limitedNote(noun)]);
     setText(status, isEmpty ? "" : statusText({ items: rows, next }, current));
     const showsAll = sorted === undefined || sorted.total === rows.length;
-    note.show(showsAll ? null : { ...sorted, isSorting, readAtMs: isRefreshed ? null : Date.now() });
+    note.show(showsAll ? null : { ...sorted, isShortOfMemory, isSorting, readAtMs: isRefreshed ? null : Date.now() });
     pager.show(current, next);
   };
 
@@ -51,7 +51,10 @@ export function makeSummaryList({ noun, path, queryOf, columns, sortKeys, hrefOf
     if (value.rows === undefined) throw new Error("a node of an earlier release has responded, which cannot count or sort this list");
     return { ...value, rows: value.items.map((item, at) => ({ item, ...value.rows[at] })) };
   };
-  /** Shows the best rows so far while the node goes on checking. It gives up once the longest wait brings no progress. */
+  /**
+   * Shows the best rows so far while the node goes on checking. It gives up once the longest wait brings no progress. If the
+   * node is short of memory, only the user's Refresh makes it go on.
+   */
   const fetchSorted = async (request) => {
     const { column, sign } = parseOrder(columns, current.sort);
     const order = `${sign === 1 ? "" : "-"}${sortKeys[column.key] ?? column.key}`;
@@ -59,7 +62,8 @@ export function makeSummaryList({ noun, path, queryOf, columns, sortKeys, hrefOf
     for (let waitMs = FIRST_SORT_WAIT_MS; ; waitMs = Math.min(2 * waitMs, SORT_WAIT_MS_MAX)) {
       const page = await requestPage({ sort: order, waitMs }, request);
       const { uncheckedCount } = page.sorted;
-      if (uncheckedCount === 0 || (waitMs === SORT_WAIT_MS_MAX && uncheckedCount >= earlierCount)) return page;
+      const isStuck = waitMs === SORT_WAIT_MS_MAX && uncheckedCount >= earlierCount;
+      if (uncheckedCount === 0 || isStuck || page.isShortOfMemory) return page;
       request.throwIfAborted();
       earlierCount = uncheckedCount;
       showPage(page, { isSorting: true });

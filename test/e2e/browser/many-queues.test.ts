@@ -135,6 +135,13 @@ describeInBrowser("many queues", () => {
       noted.resolve();
       await page.getByText("Sorted across all").waitFor();
 
+      const sorted = { total: QUEUE_COUNT, isCut: false, uncheckedCount: 40, failedCount: 0 };
+      const short = { items: [], rows: [], lookups: [], sorted, next: "Pg", isShortOfMemory: true };
+      await page.route(/sort=-delayed|jobId=order-1/, (route) => route.fulfill({ json: short }));
+      expect(await requestsUntil(page, "#/queues?sort=-delayed", /This sort is incomplete.*short of memory/)).toHaveLength(1);
+      await requestsUntil(page, "#/queues?id=order-1", "Search the other queues");
+      await requestsUntil(page, "#/queues", "Queues: 100 on this page");
+
       await page.route(/sort=-leased|jobId=/, (route) => route.fulfill({ json: { items: ["crm/q000"] } }));
       await page.getByRole("button", { name: "Leased" }).click();
       await page.getByText("a node of an earlier release has responded").waitFor();

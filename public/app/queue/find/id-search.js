@@ -8,6 +8,7 @@ export class IdSearch {
   lookups = new Map();
   /** Whether some queues have yet to be searched. */
   hasMore = true;
+  isShortOfMemory = false;
   error = null;
   #cursor = "";
   #filter;
@@ -35,16 +36,18 @@ export class IdSearch {
     return [...this.lookups].flatMap(([queue, { problem }]) => (problem === undefined ? [] : [{ queue, problem }]));
   }
 
-  /** Searches until the first match. If there is one already, it searches all remaining queues. */
+  /** Searches until the first match, or until the node is short of memory. A user who goes on in spite of either is not stopped again by it. */
   async run() {
     if (this.isRunning) return;
     this.#running = new AbortController();
     const { signal } = this.#running;
     const stopsAtMatch = this.matches.length === 0;
+    const stopsForMemory = !this.isShortOfMemory;
+    const mustStop = () => (stopsAtMatch && this.matches.length > 0) || (stopsForMemory && this.isShortOfMemory);
     this.error = null;
     this.#onChange();
     try {
-      while (this.hasMore && !(stopsAtMatch && this.matches.length > 0)) await this.#searchPage(signal);
+      while (this.hasMore && !mustStop()) await this.#searchPage(signal);
     } catch (error) {
       if (!signal.aborted) this.error = error;
     }
@@ -58,10 +61,12 @@ export class IdSearch {
 
   async #searchPage(signal) {
     const path = `/pico/_sys/queues${encodeQuery({ ...this.#filter, jobId: this.id, cursor: this.#cursor })}`;
-    const { items, lookups, next } = (await waitingOutLimits(() => sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS }))).value;
+    const { value } = await waitingOutLimits(() => sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS }));
+    const { items, lookups, next, isShortOfMemory = false } = value;
     if (lookups === undefined) throw new Error("a node of an earlier release has responded, which cannot search all queues");
     for (const [at, queue] of items.entries()) this.lookups.set(queue, lookups[at]);
     this.hasMore = next !== undefined;
+    this.isShortOfMemory = isShortOfMemory;
     this.#cursor = next;
     this.#onChange();
   }

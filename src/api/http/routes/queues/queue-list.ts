@@ -69,15 +69,16 @@ export const QUEUE_LIST_ROUTE = routeOf(FAMILY)({
     const toNames = (queues: readonly string[]) => queues.map((queue) => access.listedName(queue));
     const withStored = async (queues: readonly string[]) =>
       stored !== undefined && { stored: [...(await queuesOf(call).countStored(queues, stored))] };
+    const memoryNote = () => isShortOfMemory(call) && { isShortOfMemory: true };
 
     const sort = readSort(SORT_KEYS, query, { after, limit });
     if (jobId !== undefined) {
       const page = await searchQueuesForId(call, jobId, { list, after, limit });
-      return { ...page, items: toNames(page.items), ...(await withStored(page.items)) };
+      return { ...page, items: toNames(page.items), ...(await withStored(page.items)), ...memoryNote() };
     }
     if (sort !== null) {
       const page = await sortQueues(call, (await list(null, SORTED_ITEMS_MAX + 1)).queues, sort);
-      return { ...page, items: toNames(page.items), ...(await withStored(page.items)) };
+      return { ...page, items: toNames(page.items), ...(await withStored(page.items)), ...memoryNote() };
     }
     const { queues, hasMore } = await list(after, summaries === "true" ? Math.min(limit, SUMMARIES_MAX) : limit);
     return {
@@ -87,6 +88,11 @@ export const QUEUE_LIST_ROUTE = routeOf(FAMILY)({
     };
   },
 });
+
+/** A queue that has been asked leaves its open streams and cached blocks behind for a while, and thousands of those can fill a small node. */
+function isShortOfMemory({ context }: AnyCall): boolean {
+  return (context.memoryPressure?.level ?? "ok") !== "ok";
+}
 
 function sortQueues(call: AnyCall, items: readonly string[], sort: Sort<(typeof SORT_KEYS)[number]>) {
   const { key } = sort;
