@@ -70,9 +70,10 @@ export class StreamCursor {
 
 /** Its gaps have no offsets, because each segment has its own. */
 export class TopicCursor {
-  constructor(name, lastCount) {
+  /** `start` is as `readTopic` takes it. */
+  constructor(name, start) {
     this.name = name;
-    this.start = { last: lastCount };
+    this.start = start;
   }
 
   eventsPath() {

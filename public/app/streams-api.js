@@ -6,8 +6,6 @@ import { encodeName, encodeQuery } from "./routes.js";
 const BATCH_TYPE = "application/vnd.picomq.batch+json";
 /** Writes get a longer timeout because they wait for durability and may be large. */
 export const WRITE_TIMEOUT_MS = 30_000;
-/** An inspection may read the object store, so a page makes one only on every third poll. */
-export const INSPECT_EVERY = 3;
 export const PARTITIONS_MAX = 1024;
 export const SEGMENTS_MAX = 256;
 const PRODUCER_IDS = 64;
@@ -38,7 +36,7 @@ export async function headOfStream(name, segment, signal) {
     startOffset: Number(headers.get("pico-start-seq") ?? 0),
     nextOffset: Number(headers.get("pico-next-seq") ?? 0),
     isClosed: headers.get("pico-closed") === "true",
-    isThinned: headers.has("pico-thinned-seq"),
+    isProtected: headers.get("pico-protected") === "true",
     isCompact: headers.get("pico-compact") === "true",
     hasSchema: headers.has("pico-value-format"),
     ttlSeconds: headers.get("pico-ttl"),

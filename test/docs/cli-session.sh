@@ -43,5 +43,5 @@ pico read /orders --since 5m --long | cut -f 1,3-
 pico tail /orders --last 1 --raw
 #> {"id":"b","total":8}
 pico topic set /orders --retention-bytes 10GiB
-#> pico: retention deletes the records of /orders that are older than 7 days, or beyond the newest 10GiB of a partition or segment
+#> pico: retention deletes the records of /orders that are older than 7 days, or beyond the newest 10GiB of a partition or segment, before compression
 #> name=/orders partitions=1 retention=7d retention-bytes=10GiB

@@ -37,6 +37,15 @@ test.each([
   [{ partitions: 1 }, { partitions: 2 }, /keys move/],
   [{ protected: true }, { protected: false }, /protection/],
 ])("the consequences of changing %j to %j match %p", async (before, changes, expected) => {
-  using _ = spyOn(globalThis, "fetch").mockImplementation(async () => Response.json({ records: 10, trimmedRecords: 4 }));
+  using _ = spyOn(globalThis, "fetch").mockImplementation(async () => Response.json({ records: 10, trimmedRecords: 4, isExact: true }));
   expect((await consequencesOf("/orders", before, { ...before, ...changes })).join(" ")).toMatch(expected);
+});
+
+test.each([
+  [{ records: 10, trimmedRecords: 4, isExact: false }, "removes up to 4 records,"],
+  [{ records: 10, trimmedRecords: 10, isExact: false }, "removes all its records,"],
+  [{ records: 10, trimmedRecords: 4 }, "removes up to 4 records,"],
+])("a retention claims no exact number if the node responds with %j", async (effect, expected) => {
+  using _ = spyOn(globalThis, "fetch").mockImplementation(async () => Response.json(effect));
+  expect((await consequencesOf("/orders", { retentionMs: null }, { retentionMs: 5 })).join(" ")).toContain(expected);
 });

@@ -57,6 +57,7 @@ export function testContext(
   return {
     service,
     topics: fakeService("topics", { find: () => null, lookUp: () => null, reviewChange: async () => NO_EFFECTS }),
+    recordCounter: fakeService("recordCounter", {}),
     retentionPreview: fakeService("retentionPreview", {}),
     partitioners: fakeService("partitioners", {}),
     search: fakeService("search", { decoderFor: () => null }),

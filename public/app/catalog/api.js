@@ -1,11 +1,11 @@
 /** Reads pages of the stream list from `/admin/catalog`. */
-import { isDenied, sendForJson } from "../requests.js";
+import { pollSlowly } from "../pages/slow-poll.js";
+import { sendForJson } from "../requests.js";
 import { encodeQuery } from "../routes.js";
 
 const PAGE_ITEMS = 100;
 /** The node lists only by name, so a sorted page reads this many items, and sorts those. */
 const SORTED_PAGE_ITEMS = 1000;
-const TOTALS_EVERY = 3;
 /** A page ends after about this many names even if it is not full. The user may continue with Next. */
 const SCANNED_MAX = 1_000_000;
 
@@ -32,29 +32,15 @@ export async function readCatalog({ prefix, search, isFlat, cursor, sort }, sign
   }
 }
 
-/**
- * Calls `onTotals` with a stream's or topic's `{ records, compacted, bytes }` now, at every third poll, and when the returned function is
- * called. A failure leaves the last values.
- */
+/** Calls `onTotals` with a stream's or topic's `{ records, bytes }` now, at some polls, and when the returned function is called. */
 export function watchTotals(name, feed, signal, onTotals) {
-  let pollCount = 0;
-  let isBusy = false;
-  const refresh = async () => {
-    if (isBusy || document.hidden) return;
-    isBusy = true;
+  const read = async () => {
     // A name comes before all others that begin with it.
-    const [{ value, reason }] = await Promise.allSettled([
-      sendForJson(`/admin/catalog${encodeQuery({ prefix: name, limit: 1 })}`, { signal }),
-    ]);
-    // A token's scope never changes.
-    isBusy = isDenied(reason);
-    const [item] = value?.value.items ?? [];
-    if (item?.name === name && !signal.aborted) onTotals({ records: item.records, compacted: item.compacted, bytes: item.bytes });
+    const { value } = await sendForJson(`/admin/catalog${encodeQuery({ prefix: name, limit: 1 })}`, { signal });
+    const [item] = value.items;
+    if (item?.name === name && !signal.aborted) onTotals({ records: item.records, bytes: item.bytes });
   };
-  feed.listen(() => {
-    pollCount += 1;
-    if (feed.link === "live" && pollCount % TOTALS_EVERY === 0) void refresh();
-  }, signal);
-  void refresh();
-  return refresh;
+  const readNow = pollSlowly(read, feed, signal);
+  void readNow();
+  return readNow;
 }

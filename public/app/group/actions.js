@@ -11,7 +11,7 @@ import { groupsHref } from "../routes.js";
 import { typedCount } from "../typed-values.js";
 import { commitOffsets, deleteGroup, describeGroup, readOffsets } from "./api.js";
 import { firstUncommittedOffset, formatTotalLag } from "./lag.js";
-import { describeEffect, planMoves, unitsOfNames } from "./reset-plan.js";
+import { describeEffect, planMoves, rangesOfMoves, unitsOfNames } from "./reset-plan.js";
 import { parseUnit, unitNoun } from "./units.js";
 
 const TARGETS = [
@@ -67,8 +67,9 @@ export async function openResetDialog(name, group, unit, onDone) {
     const units = unit === null ? await unitsOfNames(chosen) : [{ unit: unit.unit, ...parseUnit(unit.unit, new Set()) }];
     const moves = await planMoves(units, to, signal);
     if (moves.length === 0) throw new Error("The group has no stream to reset.");
-    const effect = describeEffect(moves, await requireGroup(name), await readOffsets(name));
-    return { moves, effect, note: target === "time" && to.sinceMs > nodeNowMs() ? FUTURE_NOTE : "" };
+    const ranges = rangesOfMoves(moves, await requireGroup(name), await readOffsets(name));
+    const effect = await describeEffect(ranges, signal);
+    return { moves, ranges, effect, note: target === "time" && to.sinceMs > nodeNowMs() ? FUTURE_NOTE : "" };
   });
   for (const part of [scope, slot]) part.addEventListener("input", preview.update);
   const dialog = confirmByName({
@@ -86,12 +87,12 @@ export async function openResetDialog(name, group, unit, onDone) {
     submitLabel: "Reset",
     isReady: () => preview.plan !== null,
     submit: async () => {
-      const { moves, effect } = preview.plan;
+      const { moves, ranges } = preview.plan;
       const committed = await readOffsets(name);
       const current = await requireGroup(name);
       if (current.members.length > 0)
         throw new Error("The group still has members, which would overwrite the new offsets. Stop them first.");
-      if (describeEffect(moves, current, committed) !== effect) {
+      if (JSON.stringify(rangesOfMoves(moves, current, committed)) !== JSON.stringify(ranges)) {
         preview.update();
         throw new Error("The group has moved since its records were counted. Check the new count, and confirm again.");
       }

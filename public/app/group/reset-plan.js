@@ -1,6 +1,7 @@
 /** Works out the offsets that a reset would commit, and how many records the group would then skip or read again. */
-import { formatCount, formatNumberOf } from "../format.js";
+import { formatCount } from "../format.js";
 import { mapLimited } from "../map-limited.js";
+import { countRanges, formatRecords, sumCounts } from "../pages/record-counts.js";
 import { RequestError } from "../requests.js";
 import { findPositionAt, headOfStream } from "../streams-api.js";
 import { readLayout } from "../topic/api.js";
@@ -19,7 +20,7 @@ async function unitsOfName(name) {
   return ids.map((segment) => ({ unit: `${name}?${kind === "elastic" ? "segment" : "partition"}=${segment}`, name, segment }));
 }
 
-/** Returns `{ unit, position, startOffset, nextOffset, hasGaps }` for each unit. `to` is `{ target, sinceMs, offset }`. */
+/** Returns `{ unit, name, segment, position, startOffset, nextOffset }` for each unit. `to` is `{ target, sinceMs, offset }`. */
 export async function planMoves(units, to, signal) {
   return (await mapLimited(units, (unit) => planMove(unit, to, signal))).filter((move) => move !== null);
 }
@@ -27,8 +28,8 @@ export async function planMoves(units, to, signal) {
 /** Returns null for a segment that retention has removed. */
 async function planMove({ unit, name, segment }, { target, sinceMs, offset }, signal) {
   try {
-    const { startOffset, nextOffset, isCompact, isThinned } = await headOfStream(name, segment, signal);
-    const move = { unit, startOffset, nextOffset, hasGaps: isCompact || isThinned };
+    const { startOffset, nextOffset } = await headOfStream(name, segment, signal);
+    const move = { unit, name, segment, startOffset, nextOffset };
     if (target === "time") return { ...move, position: await findPositionAt(name, segment, sinceMs) };
     if (target !== "offset") return { ...move, position: target === "start" ? startOffset : nextOffset };
     if (offset >= startOffset && offset <= nextOffset) return { ...move, position: offset };
@@ -41,22 +42,32 @@ async function planMove({ unit, name, segment }, { target, sinceMs, offset }, si
   }
 }
 
-/** Says what the moves do to a group that has these `units` and `committed` offsets. */
-export function describeEffect(moves, { units }, committed) {
+/** Returns the offsets that a group with these `units` and `committed` offsets would pass over, as `{ skipped, repeated }`. */
+export function rangesOfMoves(moves, { units }, committed) {
   const unfinished = new Set(units.map(({ unit }) => unit));
-  let skippedCount = 0;
-  let repeatedCount = 0;
-  for (const { unit, position, startOffset, nextOffset } of moves) {
+  const skipped = [];
+  const repeated = [];
+  for (const { unit, name, segment, position, startOffset, nextOffset } of moves) {
     // Without a commit, the group has read either none of the unit or, if it no longer lists it, all.
     const stored = committed[unit]?.position ?? (unfinished.has(unit) ? startOffset : nextOffset);
-    const distance = position - Math.min(Math.max(stored, startOffset), nextOffset);
-    if (distance > 0) skippedCount += distance;
-    else repeatedCount -= distance;
+    const current = Math.min(Math.max(stored, startOffset), nextOffset);
+    if (position > current) skipped.push({ name, segment, from: current, to: position });
+    if (position < current) repeated.push({ name, segment, from: position, to: current });
   }
-  const records = (count) => `${moves.some(({ hasGaps }) => hasGaps) ? "up to " : ""}${formatNumberOf(count, "record")}`;
+  return { skipped, repeated };
+}
+
+/** Takes the result of `rangesOfMoves`. */
+export async function describeEffect(ranges, signal) {
+  const [skipped, repeated] = await Promise.all([countAll(ranges.skipped, signal), countAll(ranges.repeated, signal)]);
   const effects = [
-    skippedCount > 0 && `skip ${records(skippedCount)} that it has not read`,
-    repeatedCount > 0 && `read ${records(repeatedCount)} again`,
+    skipped.records > 0 && `skip ${formatRecords(skipped)} that it has not read`,
+    repeated.records > 0 && `read ${formatRecords(repeated)} again`,
   ].filter(Boolean);
   return effects.length === 0 ? "The group will neither skip nor repeat a record." : `The group will ${effects.join(", and ")}.`;
+}
+
+async function countAll(ranges, signal) {
+  const byName = [...Map.groupBy(ranges, ({ name }) => name)];
+  return sumCounts(await mapLimited(byName, ([name, own]) => countRanges(name, own, signal)));
 }

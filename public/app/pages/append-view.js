@@ -134,11 +134,12 @@ function makeRecords({ text, key, headerText, mode, isJson }) {
     const isBase64 = bytes.length > 0 && bytes.length % 4 === 0 && /^[A-Za-z0-9+/]+={0,2}$/.test(bytes);
     return isBase64 ? { records: [{ ...common, body_b64: bytes }] } : { records: null, message: "This is not base64 with padding." };
   }
-  const bodies = mode === "lines" ? text.split(/\r?\n/).filter((line) => line !== "") : [text];
-  if (bodies.length === 0 || bodies[0] === "") return { records: null, message: "There is nothing to append: enter a body." };
+  const typedLines = mode === "lines" ? text.split(/\r?\n/) : [text];
+  const bodies = typedLines.filter((line) => line !== "");
+  if (bodies.length === 0) return { records: null, message: "There is nothing to append: enter a body." };
   if (bodies.length > LINES_MAX)
     return { records: null, message: `${bodies.length} lines exceed the limit of ${LINES_MAX} records per append.` };
-  const invalidIndex = isJson ? bodies.findIndex((body) => !isJsonText(body)) : -1;
+  const invalidIndex = isJson ? typedLines.findIndex((line) => line !== "" && !isJsonText(line)) : -1;
   if (invalidIndex >= 0)
     return {
       records: null,

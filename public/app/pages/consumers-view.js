@@ -1,13 +1,17 @@
-/** The Consumers tab: the groups and queues that read a stream or topic. Only they know what they read, so each one is asked. */
+/** The Consumers tab: the groups, queues and subscriptions that read a stream or topic. Only they know what they read, so each one is asked. */
 import { permissions } from "../auth/permissions.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatNumberOf } from "../format.js";
+import { formatCount, formatNumberOf } from "../format.js";
 import { describeGroup, listGroups } from "../group/api.js";
 import { GROUP_COLUMNS, summarizeGroup } from "../group/summary.js";
 import { mapLimited } from "../map-limited.js";
 import { describeQueue, listQueues } from "../queue/api.js";
 import { COLUMNS as QUEUE_COLUMNS } from "../queue/list-page.js";
 import { errorMessage, isDenied } from "../requests.js";
+import { subscriptionHref } from "../routes.js";
+import { listSubscriptions } from "../subscription/api.js";
+import { statusTag, TYPE_NAMES } from "../subscription/page.js";
+import { describeFollowing } from "../subscription/stream-links.js";
 import { makeListLoader } from "./list-loader.js";
 import { tablePanel } from "./table-panel.js";
 
@@ -17,6 +21,13 @@ const REPEATED_NAMES_MAX = 100;
 const USED_GROUPS = 200;
 /** The cursor that follows the most used groups. The search then goes on by name. */
 const AFTER_USED_GROUPS = Symbol("after the most used groups");
+
+const SUBSCRIPTION_COLUMNS = [
+  { label: "Id", cell: ({ item }) => element("a", { class: "stream-name mono", href: subscriptionHref(item) }, labelOf(item)) },
+  { label: "Lag here", cell: ({ summary }) => formatCount(summary.lag) },
+  { label: "Status", cell: ({ summary }) => statusTag(summary) },
+  { label: "Wakes by", cell: ({ summary }) => TYPE_NAMES[summary.type] },
+];
 
 export function showConsumersView(container, { name, signal }) {
   const groups = {
@@ -36,7 +47,18 @@ export function showConsumersView(container, { name, signal }) {
     list: listQueues,
     describe: (queue, request) => describeQueue(queue, request).then((found) => (found?.source === name ? found : null)),
   };
-  container.append(...[groups, queues].map((kind) => consumerPanel(kind, signal)));
+  const subscriptions = {
+    title: "Subscriptions",
+    noun: "subscription",
+    columns: SUBSCRIPTION_COLUMNS,
+    list: listSubscriptions,
+    describe: (subscription, request) => describeFollowing(subscription, name, request),
+  };
+  container.append(...[groups, queues, subscriptions].map((kind) => consumerPanel(kind, signal)));
+}
+
+function labelOf({ root, id }) {
+  return root === "" ? id : `${id} under ${root}`;
 }
 
 /** If one search cannot cover all groups, it begins with the most used ones, because most of the others are usually abandoned. */

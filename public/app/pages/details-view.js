@@ -2,27 +2,36 @@
 import { element, renderWhenChanged } from "../dom.js";
 import { formatBytes, formatCount, formatInstant, NO_VALUE } from "../format.js";
 import { streamHref } from "../routes.js";
+import { readLimitedSize } from "../settings/limited-size.js";
 import { formatRetention } from "../settings/retention.js";
 
 export function showDetailsView(container, { name, stream, signal }) {
+  /** Measuring reads the store, so it is done once. A segment's limit depends on its topic. */
+  let size = null;
   const grid = element("div", { class: "detail-grid" });
   container.append(grid);
   const show = () => {
     const { inspection, inspectionProblem } = stream;
-    const makePanels = () => (inspection === null ? [waiting(inspectionProblem)] : panels(name, inspection));
-    renderWhenChanged(grid, inspection ?? inspectionProblem, makePanels);
+    const makePanels = () => (inspection === null ? [waiting(inspectionProblem)] : panels(name, inspection, size));
+    renderWhenChanged(grid, [inspection ?? inspectionProblem, size], makePanels);
+  };
+  const measure = async () => {
+    await stream.waitForHead();
+    size = await readLimitedSize(name, signal);
+    show();
   };
   stream.listen(show, signal);
   show();
+  if (stream.segment === null) void measure();
 }
 
 function waiting(problem) {
   return panel("Details", element("p", { class: "empty-line" }, problem ?? "Waiting for the node"));
 }
 
-function panels(name, inspection) {
+function panels(name, inspection, size) {
   return [
-    panel("Stream", definitionList(streamProperties(inspection))),
+    panel("Stream", definitionList(streamProperties(inspection, size))),
     // Topics have no forks.
     ...(inspection.topic ? [] : [panel("Forks", forkTree(name, inspection))]),
     producers(inspection),
@@ -30,7 +39,7 @@ function panels(name, inspection) {
   ];
 }
 
-function streamProperties(inspection) {
+function streamProperties(inspection, size) {
   const { serving, pendingTransfer, deadlineMs, expiresAtMs } = inspection;
   return [
     ["Stream id", String(inspection.streamId)],
@@ -41,6 +50,7 @@ function streamProperties(inspection) {
     ["Live readers", serving === null ? NO_VALUE : formatCount(serving.liveReads)],
     ["Expires", expiry(deadlineMs ?? expiresAtMs, inspection.ttlSeconds)],
     ["Retention", formatRetention(inspection)],
+    ...(size === null ? [] : [["Size before compression", size]]),
     ["Transfer", pendingTransfer === null ? "none pending" : `to node ${pendingTransfer.toNode}`],
   ];
 }

@@ -8,6 +8,7 @@ import { makeCommandBox } from "./command-box.js";
 import { table as dataTable, definitionList, panel } from "./details-view.js";
 import { duckDbQuery } from "./duckdb-query.js";
 import { makeNextWrite } from "./next-write.js";
+import { formatOffsetsAsRecords } from "./record-counts.js";
 import { makeSettingsPanel } from "./settings-panel.js";
 import { formatTableName, shellWord, tableQueries } from "./table-queries.js";
 
@@ -21,7 +22,7 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
   const columns = element("div");
   const notes = element("div", { class: "column-notes" });
   const query = element("div");
-  const nextWrite = makeNextWrite(name, () => refresh());
+  const nextWrite = makeNextWrite(stream, () => refresh());
   const root = panel("Files", [facts, problem, warning, columns, notes, nextWrite.node, query], "files-panel");
   const showSettings = makeSettingsPanel(container);
   let shown = null;
@@ -42,7 +43,7 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
     showSettings(config);
     const { filesStatus } = config;
     if (filesStatus === undefined) return root.remove();
-    renderWhenChanged(facts, config, () => [definitionList(properties(config))]);
+    renderWhenChanged(facts, [config, stream.count?.mayHaveGaps], () => [definitionList(properties(config, stream))]);
     setText(problem, filesStatus.error === null ? "" : `The export is failing: ${filesStatus.error}`);
     setText(
       warning,
@@ -122,16 +123,23 @@ function capitalize(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-function properties({ files, filesIntervalMs, filesStatus: { location, table, fileCount, lagRecords, backfill } }) {
+function properties(config, stream) {
+  const { files, filesIntervalMs, tableRetentionDays = null } = config;
+  const { location, table, fileCount, lagRecords, backfill } = config.filesStatus;
   return [
     ["Format", FORMAT_NAMES[files] ?? files],
     ...(table ? [["Table", element("span", { class: "mono" }, formatTableName(table))]] : []),
+    ...(files === "iceberg" ? [["Rows expire", describeExpiry(tableRetentionDays)]] : []),
     ["Interval", formatDuration(filesIntervalMs)],
     ["Location", element("span", { class: "mono" }, location)],
     ["Files written", formatCount(fileCount)],
-    ["Export lag", lagRecords === null ? "unknown" : formatNumberOf(lagRecords, "record")],
+    ["Export lag", lagRecords === null ? "unknown" : formatOffsetsAsRecords(lagRecords, stream)],
     ...(backfill ? [["Backfill", describeBackfill(backfill)]] : []),
   ];
+}
+
+function describeExpiry(days) {
+  return days === null ? "never" : `${formatNumberOf(days, "day")} after the day of their append has ended, in UTC`;
 }
 
 function describeBackfill({ doneRecords, remainingRecords }) {

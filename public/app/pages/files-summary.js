@@ -3,6 +3,7 @@
  * not fit its typed columns. The Details tab has the rest.
  */
 import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatNumberOf } from "../format.js";
 import { streamHref } from "../routes.js";
 import { readConfig } from "../topic/api.js";
 import { FORMAT_NAMES } from "./files-panel.js";
@@ -37,7 +38,8 @@ export function makeFilesSummary(name, signal) {
   return { tag, notice, show, refresh };
 }
 
-function describeFiles({ files, filesStatus: { table } }) {
+function describeFiles({ files, tableRetentionDays = null, filesStatus: { table } }) {
   if (files !== "iceberg") return `exported as ${FORMAT_NAMES[files] ?? files}`;
-  return table ? `table ${formatTableName(table)}` : "table";
+  const expiry = tableRetentionDays === null ? "" : `, rows expire after ${formatNumberOf(tableRetentionDays, "day")}`;
+  return `${table ? `table ${formatTableName(table)}` : "table"}${expiry}`;
 }

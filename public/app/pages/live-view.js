@@ -1,17 +1,14 @@
 /** The Live tail tab. The newest record is at the top, where it is visible in a window of any height. Only the last few hundred stay. */
 import { choiceRow, element, ignoringRepeats, setState, setText } from "../dom.js";
 import { formatCount } from "../format.js";
-import { StreamCursor, TopicCursor } from "../live-cursors.js";
 import { makeLiveRows, NEAR_TOP_PX } from "../live-rows.js";
 import { LiveTail } from "../live-tail.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordHeadings, recordRow } from "../record-row.js";
 import { streamHref } from "../routes.js";
 import { makeLiveFilter } from "../search/live-filter.js";
+import { firstCursor } from "./live-start.js";
 import { markTrimmedRows } from "./trimmed-rows.js";
-
-/** How many existing records to show at first, so that the view is not empty. */
-const RECORDS_BEFORE = 20;
 
 const STATES = {
   connecting: ["quiet", "Connecting"],
@@ -81,9 +78,11 @@ export async function showLiveView(container, { name, segment, stream, filter, s
   clear.addEventListener("click", rows.clear);
   stream.listen(() => markTrimmedRows(list, stream), signal);
   bar.after(...liveFilter.nodes);
-  const from = Math.max(head.startOffset, head.nextOffset - RECORDS_BEFORE);
+  if (head.nextOffset > 0 || stream.count?.mayHaveGaps) setText(count, "Waiting for records");
+  const cursor = await firstCursor({ name, segment, head }, signal);
+  if (signal.aborted) return;
   const tail = new LiveTail({
-    cursor: isTopic ? new TopicCursor(name, RECORDS_BEFORE) : new StreamCursor(name, segment, from),
+    cursor,
     onRecords: liveFilter.add,
     onGap: (gap) => rows.addGap(gapRow(name, segment, gap)),
     onState: showState,

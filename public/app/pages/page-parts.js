@@ -31,7 +31,8 @@ export function pathLinks(path, rootLabel, hrefOf) {
   return links;
 }
 
-export function headTags({ isClosed, isCompact, contentType, ttlSeconds, expiresAt, topicKind, segmentRange, nextSegments }) {
+export function headTags(head) {
+  const { isClosed, isCompact, isProtected, contentType, ttlSeconds, expiresAt, topicKind, segmentRange, nextSegments } = head;
   const lifetime =
     ttlSeconds !== null ? `expires ${formatTtl(ttlSeconds)} after its last use` : expiresAt !== null ? `expires ${expiresAt}` : null;
   const state = nextSegments.length > 0 ? "sealed" : isClosed ? "closed" : "open";
@@ -41,6 +42,7 @@ export function headTags({ isClosed, isCompact, contentType, ttlSeconds, expires
     topicKind === null ? null : element("span", { class: "tag", "data-state": "topic" }, `${topicKind} topic${limits}`),
     element("span", { class: "tag mono" }, contentType === "" ? "no content type" : contentType),
     isCompact ? element("span", { class: "tag" }, "compacted") : null,
+    isProtected ? element("span", { class: "tag" }, "protected") : null,
     lifetime === null ? null : element("span", { class: "tag", "data-state": "warn" }, lifetime),
   ].filter((tag) => tag !== null);
 }
@@ -48,6 +50,11 @@ export function headTags({ isClosed, isCompact, contentType, ttlSeconds, expires
 /** Takes the place of what the token may not see. */
 export function deniedNotice(text) {
   return element("p", { class: "panel empty-line" }, text);
+}
+
+/** Says why a tab has just started over. */
+export function erasureNotice() {
+  return element("p", { class: "warning", role: "status" }, "Records were erased, so those shown here have been read again.");
 }
 
 export function statTile(label, value) {

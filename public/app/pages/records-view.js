@@ -10,6 +10,7 @@ import { findOffsetAt, readRecords } from "../streams-api.js";
 import { typedCount } from "../typed-values.js";
 import { deniedNotice } from "./page-parts.js";
 import { makeTimeForm, PAGE_LIMITS } from "./record-controls.js";
+import { formatOffsetsAsRecords } from "./record-counts.js";
 import { makeTrimNotice, removeTrimmedRows } from "./trimmed-rows.js";
 
 export async function showRecordsView(container, { name, segment, from, stream, signal, navigate }) {
@@ -100,12 +101,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     const hasGaps = page.records.length < page.next - start;
     const found = hasGaps ? `${formatNumberOf(page.records.length, "record")} at ` : "";
     const range = first === undefined ? "No records here" : `${found}${formatCount(first.seq)} to ${formatCount(last.seq)}`;
-    setText(
-      status,
-      newer > 0
-        ? `${range}; ${hasGaps || stream.head.isCompact || stream.head.isThinned ? "up to " : ""}${formatNumberOf(newer, "newer record")}`
-        : `${range}, the end`,
-    );
+    setText(status, newer > 0 ? `${range}; ${formatOffsetsAsRecords(newer, stream, "newer record")}` : `${range}, the end`);
     pager.show({ start, next: page.next, startOffset, nextOffset });
   };
   const load = async (at) => {

@@ -9,7 +9,8 @@ import { mapLimited } from "../map-limited.js";
 import { describeQueue, listQueues } from "../queue/api.js";
 import { errorMessage, isDenied } from "../requests.js";
 import { inspectStream } from "../streams-api.js";
-import { describeSubscription, listSubscriptions } from "../subscription/api.js";
+import { listSubscriptions } from "../subscription/api.js";
+import { describeFollowing, mayFollow } from "../subscription/stream-links.js";
 import { readConfig, readWrittenFiles } from "../topic/api.js";
 
 /**
@@ -20,8 +21,6 @@ const QUEUES_MAX = 200;
 /** Of the groups that read the stream, the most used ones are asked for their lag. */
 const GROUPS_MAX = 200;
 const SUBSCRIPTIONS_MAX = 200;
-/** Of a subscription's streams, those with the greatest lag are looked at. */
-const LINKS_MAX = 1000;
 const NAMED_READERS_MAX = 5;
 /** Whatever has not responded by then is reported as not checked, so that a node that hangs cannot hold a dialog for minutes. */
 const CHECK_MS_MAX = 30_000;
@@ -97,12 +96,12 @@ function groupWarning(name, effect) {
 function subscriptionWarning(name) {
   return makeWarning("whether a subscription follows it", async ({ signal }) => {
     const { items, next } = await listSubscriptions({ limit: SUBSCRIPTIONS_MAX });
-    const candidates = items.filter(({ root }) => name.startsWith(`${root}/`));
+    const candidates = items.filter((subscription) => mayFollow(subscription, name));
     const lags = await mapLimited(candidates, (subscription) => readLag(subscription, name, signal).catch(() => null));
     const behind = candidates.map((subscription, at) => ({ ...subscription, lag: lags[at] })).filter(({ lag }) => lag > 0);
     const unnamedCount = behind.length - NAMED_READERS_MAX;
     const describe = ({ root, id, lag }) =>
-      `The subscription ${id}${root === "" ? "" : ` under ${root}`} has yet to handle ${formatNumberOf(lag, "record")} here.`;
+      `The subscription ${id}${root === "" ? "" : ` under ${root}`} follows it, and its lag here is ${formatCount(lag)}.`;
     return [
       ...behind.slice(0, NAMED_READERS_MAX).map(describe),
       unnamedCount > 0 && `It also has records for ${formatNumberOf(unnamedCount, "other subscription")}.`,
@@ -113,13 +112,8 @@ function subscriptionWarning(name) {
   });
 }
 
-/** Returns the subscription's lag in the stream or topic, or null if too many other streams have a greater one to tell. */
 async function readLag(subscription, name, signal) {
-  const description = await describeSubscription(subscription, LINKS_MAX, signal);
-  if (description === null) return 0;
-  const { links, linkCount } = description;
-  const lag = links.filter((link) => link.name === name).reduce((sum, link) => sum + link.lag, 0);
-  return lag === 0 && links.length < linkCount && links.at(-1)?.lag > 0 ? null : lag;
+  return (await describeFollowing(subscription, name, signal))?.lag ?? 0;
 }
 
 /** Names the queues whose jobs, dead letters or finished jobs are in the stream. */

@@ -3,7 +3,8 @@ import { element, renderWhenChanged } from "../dom.js";
 import { formatBytes, formatCount, formatDuration } from "../format.js";
 import { definitionList, panel } from "./details-view.js";
 
-const SHOWN_ELSEWHERE = /^(kafkaTopic|contentType|partitions|columns|(min|max)Segments|(retention|files|split|merge).*)$/;
+const SHOWN_ELSEWHERE =
+  /^(kafkaTopic|contentType|partitions|columns|tableRetentionDays|(min|max)Segments|(retention|files|split|merge).*)$/;
 const UNITS = { Ms: formatDuration, Bytes: formatBytes };
 
 /** Returns a function that shows a configuration. The panel is absent while it would be empty. */

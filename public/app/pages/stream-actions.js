@@ -1,11 +1,13 @@
 /** The dialogs that close and delete a stream or topic. Neither can be undone, so each requires typing its name. */
 import { confirmByName, holdDialogFor, showToast } from "../dialogs.js";
 import { element, setText } from "../dom.js";
-import { formatBytes, formatNumberOf } from "../format.js";
+import { formatBytes } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { streamsHref } from "../routes.js";
 import { closeStream, deleteStream } from "../streams-api.js";
 import { previewRetention } from "../topic/api.js";
+import { openProtectionNotice } from "./protection-notice.js";
+import { formatRecords } from "./record-counts.js";
 import { closingWarning, deleteWarnings } from "./removal-warnings.js";
 
 export function openCloseDialog(name, stream, noun = "stream") {
@@ -26,11 +28,12 @@ export function openCloseDialog(name, stream, noun = "stream") {
 
 export function openDeleteDialog(name, stream, navigate) {
   const { noun, head, totals } = stream;
+  if (head?.isProtected) return openProtectionNotice(noun, "be deleted");
   const describe = (records) => `The ${noun} is deleted with ${records}, which cannot be undone.`;
   const consequence = element("span", {}, describe("all its records"));
-  const showCount = ({ records }) => {
-    const count = `${head.isCompact || head.isThinned ? "up to " : ""}${formatNumberOf(records, "record")}`;
-    setText(consequence, describe(records > 0 && totals?.bytes ? `${count} (${formatBytes(totals.bytes)})` : count));
+  const showCount = (counted) => {
+    const count = formatRecords(counted);
+    setText(consequence, describe(counted.records > 0 && totals?.bytes ? `${count} (${formatBytes(totals.bytes)})` : count));
   };
   const showFailure = (error) => consequence.append(` They could not be counted: ${errorMessage(error)}`);
   void holdDialogFor(consequence, previewRetention(name).then(showCount, showFailure));

@@ -1,12 +1,17 @@
 /** The state of a stream, or of one segment of a topic, refreshed on each poll of the node feed. */
 import { errorMessage, isDenied, RequestError } from "../requests.js";
-import { headOfStream, INSPECT_EVERY, inspectStream } from "../streams-api.js";
+import { headOfStream, inspectStream } from "../streams-api.js";
+
+/** An inspection may read the object store, so a page makes one only on every third poll. */
+const INSPECT_EVERY = 3;
 
 export class StreamFeed {
   /** Null until the first response. */
   head = null;
   inspection = null;
   totals = null;
+  /** As `record-counts.js` describes it. Null until the node has counted, and after it has failed to. */
+  count = null;
   /** True if the node reported that the stream does not exist. */
   isMissing = false;
   /** The errors from the last HEAD request and the last inspection, if they failed. */
@@ -15,7 +20,7 @@ export class StreamFeed {
   /** Which of those two fields report a missing permission. Their requests are not repeated. */
   denied = new Set();
   onChange = () => {};
-  /** Set by the page, which polls `totals`. */
+  /** Set by the page, which polls `totals` and `count`. */
   refreshTotals = async () => {};
   /** Called when the stream was recreated. `head` already describes the new stream. */
   onRecreated = () => {};
@@ -86,7 +91,10 @@ export class StreamFeed {
       if (isDenied(error)) this.denied.add(problem);
     }
     this.#inFlight.delete(problem);
-    if (signal.aborted) return;
+    if (!signal.aborted) this.notify();
+  }
+
+  notify() {
     this.onChange();
     for (const listener of this.#listeners) listener();
   }

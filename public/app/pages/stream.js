@@ -16,7 +16,8 @@ import { makeErasurePanel } from "./erasure-panel.js";
 import { showFilesPanel } from "./files-panel.js";
 import { makeFilesSummary } from "./files-summary.js";
 import { showLiveView } from "./live-view.js";
-import { deniedNotice, headTags, markTabs, pageHead, statTile } from "./page-parts.js";
+import { deniedNotice, erasureNotice, headTags, markTabs, pageHead, statTile } from "./page-parts.js";
+import { watchCount } from "./record-counts.js";
 import { showRecordsView } from "./records-view.js";
 import { openCloseDialog, openDeleteDialog } from "./stream-actions.js";
 import { StreamFeed } from "./stream-feed.js";
@@ -40,7 +41,12 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     .filter(([view]) => (view !== "append" && view !== "consumers") || segment === null)
     .map(([view, label]) => ({ view, label, href: streamHref(name, { segment, view: view === firstView(segment) ? null : view }) }));
   const files = makeFilesSummary(name, signal);
-  const parts = makeLayout(name, stream, files, navigate);
+  const onErased = () => {
+    void recount();
+    if (shown.view === "records" || shown.view === "live") showView(shown, erasureNotice());
+  };
+  const erasure = makeErasurePanel({ feed, signal, onErased });
+  const parts = makeLayout(name, stream, { files, erasure }, navigate);
   root.append(parts.head, parts.missing, parts.present);
 
   const filter = new RecordFilter();
@@ -54,12 +60,12 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     if (isFilterNew || wanted.view !== shown?.view || wanted.from !== shown.from) showView(wanted);
     if (wanted.view === "records" || wanted.view === "live") filter.showInAddress();
   };
-  const showView = (wanted) => {
+  const showView = (wanted, notice = null) => {
     const { view, from } = wanted;
     shown = wanted;
     viewAbort?.abort();
     viewAbort = new AbortController();
-    const container = element("div", { class: "view" });
+    const container = element("div", { class: "view" }, notice);
     parts.view.replaceChildren(container);
     if (needsHead(view) && stream.denied.has("problem")) {
       return container.append(deniedNotice(stream.problem));
@@ -85,12 +91,14 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   feed.listen(() => {
     if (feed.link === "live") void stream.refresh();
   }, signal);
-  if (segment === null) {
-    stream.refreshTotals = watchTotals(name, feed, signal, (totals) => {
-      stream.totals = totals;
-      parts.show(stream);
-    });
-  }
+  const recount = watchCount(stream, feed, signal);
+  const showTotals = (totals) => {
+    stream.totals = totals;
+    parts.show(stream);
+  };
+  const readTotals = segment === null ? watchTotals(name, feed, signal, showTotals) : async () => {};
+  stream.refreshTotals = () => Promise.all([readTotals(), recount()]);
+  if (permissions.refusalOf(REQUESTS.describeStream) === null) erasure.follow(name);
   void stream.refresh();
   update(route);
   return { update };
@@ -106,7 +114,7 @@ function firstView(segment) {
   return mayOnlyAppend && segment === null ? "append" : "records";
 }
 
-function makeLayout(name, stream, files, navigate) {
+function makeLayout(name, stream, { files, erasure }, navigate) {
   const tags = element("p", { class: "tags" });
   const tiles = element("div", { class: "tiles small-tiles stream-tiles" });
   const problem = element("p", { class: "form-problem", role: "alert" });
@@ -127,14 +135,13 @@ function makeLayout(name, stream, files, navigate) {
   const head = pageHead(name, subtitle, tags, segment === null ? Object.values(actions) : [actions.trim]);
   const tabs = element("nav", { class: "tabs", "aria-label": "Views of this stream" });
   const view = element("div");
-  const erasure = makeErasurePanel();
   const present = element("div", {}, tiles, problem, erasure.root, files.notice, tabs, view);
   const missing = element(
     "div",
     { class: "panel empty", hidden: true },
     segment === null ? missingStream(name, navigate) : missingSegment(name),
   );
-  const show = ({ head: known, inspection, totals, isMissing, problem: headProblem, inspectionProblem, denied }) => {
+  const show = ({ head: known, inspection, totals, count, isMissing, problem: headProblem, inspectionProblem, denied }) => {
     present.hidden = isMissing;
     missing.hidden = !isMissing;
     for (const button of Object.values(actions)) button.disabled = (known === null && !denied.has("problem")) || isMissing;
@@ -143,13 +150,14 @@ function makeLayout(name, stream, files, navigate) {
     const failures = [denied.has("problem") ? null : headProblem, denied.has("inspectionProblem") ? null : inspectionProblem];
     setText(problem, isMissing ? "" : (failures[0] ?? failures[1] ?? ""));
     if (isMissing) return;
-    erasure.show(inspection?.erasure);
     if (subtitle !== null) setText(subtitle, `${stream.noun} ${segment}`);
     if (known !== null) renderWhenChanged(tags, known, () => [...headTags(known), files.tag, ...childLinks(name, known)]);
-    renderWhenChanged(tiles, [known, inspection, totals], () => statTiles(known, inspection, segment === null ? (totals ?? {}) : null));
+    renderWhenChanged(tiles, [known, inspection, totals, count], () =>
+      statTiles(known, inspection, count, segment === null ? (totals ?? {}) : null),
+    );
   };
   for (const button of Object.values(actions)) button.disabled = true;
-  tiles.append(...statTiles(null, null, segment === null ? {} : null));
+  tiles.append(...statTiles(null, null, null, segment === null ? {} : null));
   return { head, tabs, view, present, missing, show };
 }
 
@@ -177,17 +185,17 @@ function childLinks(name, { nextSegments }) {
   );
 }
 
-/** Only the catalog knows how many records thinning has left. */
-function recordCountOf(head, totals) {
-  if (head.isThinned && typeof totals?.records === "number") return formatRecordCount(totals.records, totals.compacted);
-  return formatRecordCount(head.nextOffset - head.startOffset, head.isCompact || head.isThinned || totals?.compacted);
+/** The offsets are more recent than the count, so they are shown while they have no gaps. */
+function recordCountOf({ startOffset, nextOffset }, count) {
+  if (count?.mayHaveGaps) return formatRecordCount(count.records, !count.isExact);
+  return formatRecordCount(nextOffset - startOffset, count === null && nextOffset > startOffset);
 }
 
 /** `totals` is null for a segment. */
-function statTiles(head, inspection, totals) {
+function statTiles(head, inspection, count, totals) {
   const rows = [
-    ["Records", head === null ? NO_VALUE : recordCountOf(head, totals)],
-    ...(totals === null ? [] : [["Size", formatBytes(totals.bytes)]]),
+    ["Records", head === null ? NO_VALUE : recordCountOf(head, count)],
+    ...(totals === null ? [] : [["Stored size", formatBytes(totals.bytes)]]),
     ["First offset", head === null ? NO_VALUE : formatCount(head.startOffset)],
     ["Next offset", head === null ? NO_VALUE : formatCount(head.nextOffset)],
     ["Objects", inspection === null ? NO_VALUE : objectCount(inspection.objects)],

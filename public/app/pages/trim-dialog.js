@@ -1,11 +1,16 @@
 /** The dialog that trims a stream, or one segment of a topic. It counts the records that the typed offset would remove. */
-import { confirmByName, showToast } from "../dialogs.js";
+import { confirmByName, holdDialogFor, showToast } from "../dialogs.js";
 import { element, field, setText } from "../dom.js";
-import { formatCount, formatNumberOf } from "../format.js";
+import { formatCount } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { headOfStream, trimStream } from "../streams-api.js";
 import { typedCount } from "../typed-values.js";
+import { openProtectionNotice } from "./protection-notice.js";
+import { countRanges, formatRecords } from "./record-counts.js";
 import { trimWarnings } from "./removal-warnings.js";
+
+/** A count may read records, so it waits until the user pauses. */
+const COUNT_DELAY_MS = 200;
 
 export function openTrimDialog(name, stream) {
   const { segment, noun } = stream;
@@ -14,19 +19,36 @@ export function openTrimDialog(name, stream) {
 
 /** `segmentOf` returns null for a plain stream. `segmentField` lets the user choose it. */
 export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField = null }) {
+  const isTopic = segmentOf() !== null;
+  if (stream.head?.isProtected) return openProtectionNotice(isTopic ? "topic" : "stream", "be trimmed");
   const offset = element("input", { type: "text", inputmode: "numeric", autocomplete: "off" });
   const range = element("span");
   const effect = element("p", { class: "trim-effect", role: "status" });
   let head = null;
   let isReading = false;
-  const showEffect = () => {
+  let counting = new AbortController();
+  const showText = (text) => {
+    setText(effect, text);
+    effect.hidden = text === "";
+  };
+  const countEffect = async (signal) => {
     try {
       const first = typedCount(offset);
-      setText(effect, head === null || first === null ? "" : describeTrim(head, first));
+      if (head === null || first === null) return showText("");
+      if (first > head.nextOffset) return showText(`${formatCount(first)} is beyond the end.`);
+      showText("Counting the records…");
+      await new Promise((resolve) => setTimeout(resolve, COUNT_DELAY_MS));
+      signal.throwIfAborted();
+      const text = await describeTrim({ name, segment: segmentOf(), head, first }, signal);
+      if (!signal.aborted) showText(text);
     } catch (error) {
-      setText(effect, error.message);
+      if (!signal.aborted) showText(errorMessage(error));
     }
-    effect.hidden = effect.textContent === "";
+  };
+  const showEffect = () => {
+    counting.abort();
+    counting = new AbortController();
+    void holdDialogFor(effect, countEffect(counting.signal));
   };
   const showHead = (current) => {
     head = current;
@@ -53,8 +75,7 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
   offset.addEventListener("input", showEffect);
   segmentField?.addEventListener("change", readOffsets);
   void readOffsets();
-  const isTopic = segmentOf() !== null;
-  confirmByName({
+  const dialog = confirmByName({
     title,
     name,
     noun: isTopic ? "topic" : "stream",
@@ -74,18 +95,21 @@ export function confirmTrim({ name, stream, noun, title, segmentOf, segmentField
       await stream.refreshAll();
     },
   });
+  dialog.addEventListener("close", () => counting.abort());
 }
 
 function describeOffsets({ startOffset, nextOffset }) {
   return `From ${formatCount(startOffset)} to ${formatCount(nextOffset)}, the offset of the next record`;
 }
 
-function describeTrim({ startOffset, nextOffset, isCompact, isThinned }, first) {
-  if (first > nextOffset) return `${formatCount(first)} is beyond the end.`;
+async function describeTrim({ name, segment, head, first }, signal) {
+  const { startOffset, nextOffset } = head;
   if (first <= startOffset) return "This removes no record.";
-  const bound = isCompact || isThinned ? "up to " : "";
-  const kept = first === nextOffset ? "none" : `${bound}${formatCount(nextOffset - first)}`;
-  return `This removes ${bound}${formatNumberOf(first - startOffset, "record")}, and keeps ${kept}.`;
+  // A stream whose records cannot be read must still be possible to trim.
+  const count = (from, to) => countRanges(name, [{ segment, from, to }], signal).catch(() => ({ records: to - from, isExact: false }));
+  const [removed, kept] = await Promise.all([count(startOffset, first), count(first, nextOffset)]);
+  const keptText = kept.records === 0 ? "none" : `${kept.isExact ? "" : "up to "}${formatCount(kept.records)}`;
+  return `This removes ${removed.records === 0 ? "no record" : formatRecords(removed)}, and keeps ${keptText}.`;
 }
 
 function countRemoved({ startOffset, nextOffset }, first) {

@@ -24,18 +24,29 @@ export function makeSaveMatches({ name, parameters, lastPage, signal }) {
     signal.throwIfAborted();
     return page.omissions;
   };
+  /** The matches on the page may have been erased or trimmed since they were found. */
+  const hasMatch = async () => {
+    let page = { records: [], next: "" };
+    while (page.records.length === 0 && page.next !== null) {
+      page = await searchPage(name, { ...parameters, count: 1, cursor: page.next }, signal);
+    }
+    return page.records.length > 0;
+  };
   const save = async () => {
     button.disabled = true;
     try {
       showStatus("");
       const omissions = await findOmissions();
-      showStatus("");
+      const hasAny = await hasMatch();
+      showStatus(hasAny ? "" : "Nothing was saved, because the matching records have been removed since the search.");
+      if (!hasAny) return;
       if (omissions.length === 0) await download(name, parameters, "all matches");
       else confirmOmissions(omissions, () => download(name, { ...parameters, partial: true }, "the matches that were found"));
     } catch (error) {
       if (!signal.aborted) showStatus(`Failed to save the matches: ${errorMessage(error)}`);
+    } finally {
+      button.disabled = false;
     }
-    button.disabled = false;
   };
   const button = element("button", { type: "button", onclick: ignoringRepeats(save) }, "Save all matches");
   return { button, status };

@@ -1,6 +1,7 @@
 /** The search of a Records tab. Its progress and matches take the place of the pages of records. */
-import { choiceRow, element, ignoringRepeats, setText } from "../dom.js";
-import { formatCount, formatNumberOf } from "../format.js";
+import { choiceRow, element, ignoringRepeats, renderWhenChanged, setText } from "../dom.js";
+import { formatCount } from "../format.js";
+import { formatOffsetsAsRecords } from "../pages/record-counts.js";
 import { makeTrimNotice, removeTrimmedRows } from "../pages/trimmed-rows.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordHeadings, recordRow } from "../record-row.js";
@@ -71,11 +72,11 @@ async function showMatches(container, { name, segment, stream, filter, signal })
   const showProgress = () => {
     const { searched, total, skipped, omissions, next } = page;
     const state = next === null ? "Done" : running === null ? "Paused" : "Searching";
-    const scope = `${next === null ? "" : `${formatCount(searched)} of `}${formatNumberOf(total, "record")}`;
+    const scope = `${next === null ? "" : `${formatCount(searched)} of `}${formatOffsetsAsRecords(total, stream)}`;
     const isRangeEmpty = next === null && total === 0 && filter.values.since + filter.values.until !== "";
     const unread = skipped === 0 ? "" : `; ${formatCount(skipped)} could not be read`;
     const note = isRangeEmpty ? `; the ${stream.noun} has no record from that time` : unread;
-    notes.replaceChildren(...omissionItems(omissions));
+    renderWhenChanged(notes, omissions, () => omissionItems(omissions));
     notes.hidden = omissions.length === 0;
     setText(status, next === "" ? state : `${state}: ${formatCount(list.children.length)} matching in ${scope}${note}`);
     setText(toggle, running === null ? "Continue" : "Stop");
@@ -102,9 +103,7 @@ async function showMatches(container, { name, segment, stream, filter, signal })
     showProgress();
   };
   stream.listen(() => {
-    const trimmedCount = removeTrimmedRows(list, stream);
-    if (trimmedCount === 0) return;
-    trimNotice.add(trimmedCount);
+    trimNotice.add(removeTrimmedRows(list, stream));
     showProgress();
   }, signal);
   await run();

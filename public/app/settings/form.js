@@ -31,13 +31,14 @@ export function labelOf(name) {
 
 /**
  * Returns the `nodes`, by section, and `changes()`, which returns the values that differ from `values`. Null restores a default.
- * `refusals` says, by name, why the token may not change a setting.
+ * `refusals` says, by name, why the token may not change a setting. `hints` has nodes that replace the usual hints, also by name.
  */
-export function makeSettingsForm(settings, values, refusals = {}) {
+export function makeSettingsForm(settings, values, refusals = {}, hints = {}) {
   const fields = settings.map((setting) => {
     const value = values[setting.name] ?? null;
     const initial = value === setting.default ? null : value;
-    return { setting, initial, ...makeField(setting, initial, refusals[setting.name] ?? null) };
+    const hint = hints[setting.name] ?? hintOf(setting);
+    return { setting, initial, ...makeField(setting, initial, hint, refusals[setting.name] ?? null) };
   });
   const nodes = Array.from(
     Map.groupBy(fields, ({ setting }) => setting.section),
@@ -55,13 +56,13 @@ export function makeSettingsForm(settings, values, refusals = {}) {
 }
 
 /** Returns `{ node, read }`. `read` returns null for an empty field. */
-function makeField(setting, initial, refusal) {
+function makeField(setting, initial, hint, refusal) {
   const { name, type } = setting;
   const labelled = (control) => {
     withDraftKey(control, `setting ${name}`);
     control.required = setting.default === undefined;
     control.disabled = refusal !== null;
-    return field(labelOf(name), control, refusal === null ? hintOf(setting) : `Not permitted: ${refusal}.`);
+    return field(labelOf(name), control, refusal === null ? hint : `Not permitted: ${refusal}.`);
   };
   if (type.kind === "choice" || type.kind === "boolean") return choiceField(setting, initial, labelled);
   if (type.kind === "number" || type.kind === "fraction" || type.kind in UNITS) return numberField(setting, initial, labelled);

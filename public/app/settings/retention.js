@@ -4,7 +4,7 @@ import { formatBytes, formatDuration } from "../format.js";
 export function formatRetention({ retentionMs, retentionBytes }) {
   const limits = [
     retentionMs === null ? [] : formatDuration(retentionMs),
-    retentionBytes === null ? [] : formatBytes(retentionBytes),
+    retentionBytes === null ? [] : `${formatBytes(retentionBytes)} before compression`,
   ].flat();
   return limits.length === 0 ? "keeps everything" : limits.join(" or ");
 }
@@ -22,6 +22,10 @@ export function removesRecords(before, after) {
 export function shortensRetention(before, after) {
   const [from, to] = [limitsOf(before), limitsOf(after)];
   return isLower(from.ms, to.ms) || isLower(from.bytes, to.bytes);
+}
+
+export function shortensSizeLimit(before, after) {
+  return isLower(limitsOf(before).bytes, limitsOf(after).bytes);
 }
 
 export function shortensTableRetention(before, after) {

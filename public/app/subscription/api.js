@@ -18,10 +18,10 @@ export async function listSubscriptions({ cursor, limit, signal }) {
 
 /**
  * Returns the protocol's document, or null if it does not exist. In place of `streams`, it has the `limit` links with the greatest lag as
- * `links`, and the totals of all links as `linkCount`, `pendingCount` and `lag`.
+ * `links`, and the totals of all links as `linkCount`, `pendingCount` and `lag`. `stream` selects the links of one name.
  */
-export async function describeSubscription(name, limit, signal) {
-  const { value, status } = await sendForJson(pathOf(name, { order: "lag", limit }), { signal, accepted: [404] });
+export async function describeSubscription(name, limit, signal, stream = null) {
+  const { value, status } = await sendForJson(pathOf(name, { order: "lag", limit, stream }), { signal, accepted: [404] });
   if (status === 404) return null;
   const { streams, totals, ...subscription } = value;
   const links = streams.map(({ path, link_type: type, acked_offset, tail_offset }) => {

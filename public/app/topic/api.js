@@ -40,7 +40,7 @@ export async function changeConfig(name, changes) {
   return (await sendForJson(configPath(name), { method: "PATCH", headers: JSON_HEADERS, body, timeoutMs: WRITE_TIMEOUT_MS })).value;
 }
 
-/** Returns `{ records, trimmedRecords }`: how many offsets it has, and how many of them these limits would trim now. */
+/** Returns `{ records, trimmedRecords, isExact }`: how many records it has, and how many of them these limits would trim now. */
 export async function previewRetention(name, { ms = null, bytes = null } = {}) {
   return (await sendForJson(`/pico/_sys/retention${encodeName(name)}${encodeQuery({ ms, bytes })}`, { timeoutMs: WRITE_TIMEOUT_MS })).value;
 }

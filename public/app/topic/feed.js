@@ -11,7 +11,9 @@ export class TopicFeed {
   /** The error from the last refresh, if it failed. */
   problem = null;
   totals = {};
-  /** Set by the page, which polls `totals`. */
+  /** As `pages/record-counts.js` describes it. Null until the node has counted, and after it has failed to. */
+  count = null;
+  /** Set by the page, which polls `totals` and `count`. */
   refreshTotals = async () => {};
   #signal;
   #onReplaced;
@@ -72,6 +74,10 @@ export class TopicFeed {
       this.#known.resolve();
     }
     this.problem = result.status === "fulfilled" ? null : errorMessage(result.reason);
+    this.notify();
+  }
+
+  notify() {
     for (const listener of this.#listeners) listener();
   }
 

@@ -10,7 +10,8 @@ import { makeErasurePanel } from "../pages/erasure-panel.js";
 import { showFilesPanel } from "../pages/files-panel.js";
 import { makeFilesSummary } from "../pages/files-summary.js";
 import { showLiveView } from "../pages/live-view.js";
-import { headTags, markTabs, pageHead, statTile } from "../pages/page-parts.js";
+import { erasureNotice, headTags, markTabs, pageHead, statTile } from "../pages/page-parts.js";
+import { watchCount } from "../pages/record-counts.js";
 import { openCloseDialog, openDeleteDialog } from "../pages/stream-actions.js";
 import { streamHref } from "../routes.js";
 import { RecordFilter } from "../search/filter.js";
@@ -18,7 +19,6 @@ import { withSearch } from "../search/view.js";
 import { openSettingsDialog } from "../settings/edit-dialog.js";
 import { openGrowDialog, openTopicTrimDialog } from "./actions.js";
 import { showTopicDetailsView } from "./details-view.js";
-import { watchErasure } from "./erasure-watch.js";
 import { TopicFeed } from "./feed.js";
 import { activeOf, totalLoad } from "./layout.js";
 import { showLayoutView } from "./layout-view.js";
@@ -49,28 +49,34 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     button("Delete", REQUESTS.deleteStream, () => openDeleteDialog(name, topic, navigate), "danger-quiet"),
   ];
   const tags = element("p", { class: "tags" }, headTags(head), files.tag);
-  const tiles = element("div", { class: "tiles small-tiles stream-tiles" }, statTiles(isElastic, null, {}));
+  const tiles = element("div", { class: "tiles small-tiles stream-tiles" }, statTiles(isElastic, topic));
   const problem = element("p", { class: "form-problem", role: "alert" });
   const tabs = element("nav", { class: "tabs", "aria-label": "Views of this topic" });
   const view = element("div");
-  const erasure = makeErasurePanel();
-  watchErasure(topic, signal, erasure.show);
+  const onErased = () => {
+    void recount();
+    if (shown === "records" || shown === "live") showView(erasureNotice());
+  };
+  const erasure = makeErasurePanel({ feed, signal, onErased });
+  erasure.follow(name);
   root.append(
     pageHead(name, null, tags, [settings, ...(isElastic ? [] : [grow]), close, ...others]),
     element("div", {}, tiles, problem, erasure.root, files.notice, tabs, view),
   );
 
-  topic.refreshTotals = watchTotals(name, feed, signal, (totals) => {
+  const recount = watchCount(topic, feed, signal);
+  const readTotals = watchTotals(name, feed, signal, (totals) => {
     topic.totals = totals;
-    tiles.replaceChildren(...statTiles(isElastic, topic.layout, totals));
+    tiles.replaceChildren(...statTiles(isElastic, topic));
   });
+  topic.refreshTotals = () => Promise.all([readTotals(), recount()]);
   topic.listen(() => {
     setText(problem, topic.problem ?? "");
     if (topic.layout === null) return;
     for (const action of [grow, close]) action.disabled = topic.head.isClosed;
     for (const action of [settings, ...others]) action.disabled = false;
     renderWhenChanged(tags, topic.head, () => [...headTags(topic.head), files.tag]);
-    tiles.replaceChildren(...statTiles(isElastic, topic.layout, topic.totals));
+    tiles.replaceChildren(...statTiles(isElastic, topic));
   }, signal);
 
   const labels = {
@@ -100,15 +106,18 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     if (key !== shown) void files.show(key);
     shown = key;
     shownPosition = position;
+    showView();
+  };
+  const showView = (notice = null) => {
     viewAbort.abort();
     viewAbort = new AbortController();
-    const container = element("div", { class: "view" });
+    const container = element("div", { class: "view" }, notice);
     view.replaceChildren(container);
     const onSearch = () => (shownPosition = null);
-    void VIEWS[key](container, {
+    void VIEWS[shown](container, {
       name,
       segment: null,
-      position,
+      position: shownPosition,
       stream: topic,
       feed,
       filter,
@@ -116,7 +125,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
       navigate,
       onSearch,
     });
-    if (key === "details") showFilesPanel(container, { name, stream: topic, feed, signal: viewAbort.signal });
+    if (shown === "details") showFilesPanel(container, { name, stream: topic, feed, signal: viewAbort.signal });
   };
   signal.addEventListener("abort", () => viewAbort.abort(), { once: true });
   feed.listen(() => {
@@ -127,14 +136,16 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   return { update };
 }
 
-function statTiles(isElastic, layout, { records, compacted, bytes }) {
+function statTiles(isElastic, { layout, totals, count: recordCount }) {
+  // The catalog's figure may include gaps.
+  const { records, isExact } = recordCount ?? { records: totals.records, isExact: totals.records === 0 };
   const active = layout === null ? [] : activeOf(layout);
   const count = (value) => formatCount(layout === null ? null : value);
   const load = totalLoad(active);
   const sealed = layout === null ? null : layout.segments.length - active.length + layout.omittedSegments;
   return [
-    statTile("Records", formatRecordCount(records, compacted)),
-    statTile("Size", formatBytes(bytes)),
+    statTile("Records", formatRecordCount(records, !isExact)),
+    statTile("Stored size", formatBytes(totals.bytes)),
     statTile(isElastic ? "Segments" : "Partitions", count(active.length)),
     ...(isElastic ? [statTile("Sealed", count(sealed))] : []),
     statTile("Nodes", count(new Set(active.flatMap(({ owner }) => owner ?? [])).size)),

@@ -30,9 +30,23 @@ export const ADMIN_AUDIT_COMMAND: CommandDefinition = {
 };
 
 function describe(shown: typeof AuditedAct.static): string {
-  const { atMs, act, name, detail, records, jobs, token, subject, user, address, protocol, outcome, count, nodeId } = shown;
+  const { atMs, act, name, detail, records, mayHaveGaps, jobs, token, subject, user, address, protocol, outcome, count, nodeId } = shown;
   const rare = { outcome: outcome === "done" ? null : outcome, count: count === 1 ? null : count };
-  const fields = Object.entries({ act, name, detail, records, jobs, token, subject, user, address, protocol, ...rare, node: nodeId });
+  const fields = Object.entries({
+    act,
+    name,
+    detail,
+    records,
+    mayHaveGaps,
+    jobs,
+    token,
+    subject,
+    user,
+    address,
+    protocol,
+    ...rare,
+    node: nodeId,
+  });
   const pairs = fields.flatMap(([field, value]) => (value === null || value === undefined ? [] : [`${field}=${quote(String(value))}`]));
   return [new Date(atMs).toISOString(), ...pairs].join(" ");
 }

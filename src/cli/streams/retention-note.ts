@@ -30,6 +30,6 @@ function describeLimits(settings: Settings): string[] {
     if (typeof limit !== "number") return [];
     return type.kind === "duration"
       ? `older than ${spellDuration(limit)}`
-      : `beyond the newest ${formatSize(limit)} of a partition or segment`;
+      : `beyond the newest ${formatSize(limit)} of a partition or segment, before compression`;
   });
 }

@@ -27,7 +27,8 @@ export async function probeExport(topic: TopicHandle, clock: Clock): Promise<Pro
 
 export function describeUnfinishedExport(name: string, { error, lagRecords, backfill, table, isSlow }: ProbedExport): string[] {
   const notes: string[] = [];
-  const records = lagRecords === null ? "its last records" : formatCount(lagRecords, "record");
+  // A lag counts offsets, including those of erased and aborted records.
+  const records = lagRecords === null ? "its last records" : `up to ${formatCount(lagRecords, "record")}`;
   if (error !== null && lagRecords !== 0) {
     const loss = `${records} will be ${table === undefined ? "in no file" : "missing from its table"}`;
     notes.push(`the export of ${name} is failing, so ${loss} unless it recovers within seconds: ${error}`);

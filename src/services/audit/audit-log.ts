@@ -17,6 +17,7 @@ const SUMMARY_VALUES_MAX = 10;
 
 export interface TargetSize {
   readonly records: number | null;
+  readonly mayHaveGaps?: true;
   readonly isTopic: boolean;
   /** The source of a queue, unless it has the queue's name. An operator who misses its records searches the log for that name. */
   readonly source?: string;
@@ -93,8 +94,8 @@ export class AuditLog implements Auditor {
     const target = { name, ...this.#streamsOf(done), ...earlier };
     const user = grant?.user?.name ?? null;
     const who = { protocol, token: grant?.token?.id ?? null, subject: grant?.subject ?? null, ...(user !== null && { user }), address };
-    const { source, records, isTopic } = size;
-    const counts = { records, ...(jobs !== undefined && { jobs }), isTopic };
+    const { source, records, mayHaveGaps, isTopic } = size;
+    const counts = { records, ...(mayHaveGaps && { mayHaveGaps }), ...(jobs !== undefined && { jobs }), isTopic };
     const ofSource = source === undefined ? null : `source ${source}`;
     const entry: AuditEntry = { atMs: clock.nowMs(), act, ...target, detail: detail ?? ofSource, ...counts, ...who, outcome };
     const callerTraits = callerTraitsOf(entry, grant?.scope.audiences.includes("admin") === true);
@@ -168,12 +169,14 @@ function addSample(samples: Set<string>, value: string | null): void {
 }
 
 /** Whatever a client has chosen is the value of a field, which the logger escapes. */
-function fieldsOf({ act, name, detail, records, jobs, token, subject, user, address, protocol, outcome }: AuditEntry): LogFields {
+function fieldsOf(entry: AuditEntry): LogFields {
+  const { act, name, detail, records, mayHaveGaps, jobs, token, subject, user, address, protocol, outcome } = entry;
   return {
     act,
     name,
     ...(detail !== null && { detail }),
     ...(records !== null && { records }),
+    ...(mayHaveGaps && { mayHaveGaps }),
     ...(jobs !== undefined && { jobs }),
     token,
     ...(subject !== null && { subject }),

@@ -18,6 +18,8 @@ export interface AuditEntry {
   readonly detail: string | null;
   /** The records that the stream, topic or queue held before the act. Null for another target, or if they could not be counted. */
   readonly records: number | null;
+  /** Present if `records` is an upper bound, because it may include erased, compacted or aborted records. */
+  readonly mayHaveGaps?: true;
   /** The jobs that a purge has discarded, or that a redrive or a retry has changed. A source's records also include finished jobs. */
   readonly jobs?: number;
   readonly isTopic: boolean;

@@ -70,6 +70,8 @@ export interface LinkPageRequest {
   /** The `next` of the previous page. */
   readonly after: string | null;
   readonly limit: number;
+  /** Selects the links of this stream or topic, as a single page with the greatest lag first. The totals then count only those. */
+  readonly stream?: string | undefined;
 }
 
 export interface LinkTotals {

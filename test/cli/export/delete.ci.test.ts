@@ -56,5 +56,5 @@ test("an export that hangs without an error is named too", async () => {
   using _write = spyOn(FileWriter.prototype, "write").mockImplementation(() => outage.promise.then(deny));
   await fill("/hanging", "--files jsonl");
   const { errors } = await succeed("delete /hanging").finally(outage.resolve);
-  expect(errors).toMatch(/^pico: the export of \/hanging was still waiting to write 2 records/);
+  expect(errors).toMatch(/^pico: the export of \/hanging was still waiting to write up to 2 records/);
 });

@@ -95,7 +95,7 @@ describeInBrowser("the consequences of an action", () => {
       await page.getByLabel("Type the name").fill("/shop/orders");
       await page.getByRole("button", { name: "Delete permanently", disabled: false }).waitFor();
       const text = await page.getByRole("dialog").textContent();
-      expect(text).toContain("The subscription of-orders under /shop has yet to handle 3 records here.");
+      expect(text).toContain("The subscription of-orders under /shop follows it, and its lag here is 3.");
       expect(text).toContain("Failed to check whether a group reads it");
       expect(text).not.toContain("of-refunds");
       await photograph(page, "subscription");

@@ -25,16 +25,19 @@ describeInBrowser("erasure", () => {
       for (const name of ["/signups", "/orders"]) {
         const panel = await openPanel(name);
         await panel.getByText("for 1 key. 2 records erased.").waitFor();
-        await panel.page().getByText("≤ 3").waitFor();
+        await panel
+          .page()
+          .locator(".tile", { hasText: /^Records1$/ })
+          .waitFor();
         await panel.getByText("Not reached").click();
         await panel.getByRole("listitem").filter({ hasText: "backups" }).first().waitFor();
       }
 
       const context = await dashboard.newContext({ viewport: { width: 390, height: 800 } });
-      await context.route("**/admin/streams/signups", async (route) => {
+      await context.route("**/_sys/erased/signups", async (route) => {
         const details = await (await route.fetch()).json();
-        const erasure = { ...details.erasure, milestone: "unreadable", stage: "store", isFailing: true, note: HOSTILE.repeat(3) };
-        await route.fulfill({ json: { ...details, erasure } });
+        const erasure = { ...details.latest, milestone: "unreadable", stage: "store", isFailing: true, note: HOSTILE.repeat(3) };
+        await route.fulfill({ json: { ...details, latest: erasure } });
       });
       const page = await dashboard.open("#/streams/signups", context);
       await page.getByText(`The stage "store" is failing, and will be tried again: ${HOSTILE}`).waitFor();

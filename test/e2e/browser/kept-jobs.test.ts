@@ -239,7 +239,10 @@ describeInBrowser("kept jobs", () => {
       await queue.receive();
       await client.stream("/private").erase("anna", { until: "unreadable" });
       const page = await dashboard.open("#/streams/private");
-      await page.getByText(/Also reached: .*finished job/).waitFor();
+      await page
+        .getByRole("list", { name: "Reached", exact: true })
+        .getByText(/finished job/)
+        .waitFor();
       await visit(page, "#/streams/private-ends");
       await page.getByText("for the copies of erased jobs. 1 record erased.").waitFor();
       await visit(page, "#/queues/private?tab=finished");

@@ -197,7 +197,7 @@ describeInBrowser("operations", () => {
       await page.reload();
       await page.getByText(/^\d\d records at [\d,]+ to 6,000, the end$/).waitFor();
       await page.locator('[data-offset="6000"]').getByText("tombstone").waitFor();
-      await page.getByText("≤ 6,001").waitFor();
+      await page.locator(".tile", { hasText: /^Records61$/ }).waitFor();
       await page.getByRole("button", { name: "First" }).click();
       await page.getByText(/^50 records at 0 to 4,900; up to 1,\d+ newer records$/).waitFor();
       await page.getByRole("button", { name: "Next" }).click();

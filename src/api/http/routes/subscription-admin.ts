@@ -55,6 +55,10 @@ const PAGE_QUERY = {
       "`created`, the default, lists the streams roughly from the oldest on. `lag` gives a single page, with the greatest lag first.",
     schema: t.Union([t.Literal("created"), t.Literal("lag")]),
   },
+  stream: {
+    description: "Selects the links of this stream or topic, as a single page. `totals` then counts only those.",
+    schema: t.String(),
+  },
 };
 
 const SORT_KEYS = ["id", "status", "type", "linkCount", "lag"] as const;
@@ -106,13 +110,13 @@ function runner(call: SubscriptionCall): string {
 }
 
 /** Returns undefined if the request asks for all links. */
-function readLinkPage({ limit, cursor, order }: QueryValues<typeof PAGE_QUERY>): LinkPageRequest | undefined {
-  if (limit === undefined && cursor === undefined && order === undefined) return undefined;
+function readLinkPage({ limit, cursor, order, stream }: QueryValues<typeof PAGE_QUERY>): LinkPageRequest | undefined {
+  if (limit === undefined && cursor === undefined && order === undefined && stream === undefined) return undefined;
   const page = readListPage({ limit: limit ?? "0", cursor: cursor ?? "" });
   if (order === "lag" && page.after !== null) {
     throw new PicoError("bad_request", "order=lag gives a single page; leave out either it or the cursor", { what: "cursor" });
   }
-  return { ...page, order: order ?? "created" };
+  return { ...page, order: order ?? "created", stream };
 }
 
 function documentOf(call: SubscriptionCall, description: SubscriptionDescription): Document<typeof SubscriptionPage> {

@@ -10,6 +10,7 @@ export const AuditedAct = t.Object({
   name: text("The stream, topic, queue, group, subscription, token or node"),
   detail: Nullable(text("Such as the trim point, or the old and the new retention"), "if there is none"),
   records: Nullable(t.Integer({ description: "The records that the stream, topic or queue held before" }), "if they were not counted"),
+  mayHaveGaps: t.Optional(t.Literal(true, { description: "Present if `records` may include erased, compacted or aborted records" })),
   jobs: t.Optional(t.Integer({ description: "The jobs that a purge has discarded, or that a redrive or a retry has changed" })),
   isTopic: t.Boolean({ description: "Whether those records were a topic's" }),
   protocol: text("`pico`, `durable_streams`, `admin`, `kafka` or `sqs`"),

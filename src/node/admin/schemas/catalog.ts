@@ -18,7 +18,9 @@ export const CatalogStream = t.Object({
     Count("Durable records that are not trimmed or thinned; an estimate after a trim into a thinned part"),
     "if an owner or the object store did not respond in time",
   ),
-  compacted: t.Optional(t.Literal(true, { description: "Present after a compaction or an erasure. `records` then includes removed ones" })),
+  compacted: t.Optional(
+    t.Literal(true, { description: "Present after a compaction, an erasure or an aborted transaction. `records` is then an upper bound" }),
+  ),
   bytes: Nullable(
     Count("Stored size of those records, after compression and without payloads"),
     "if it was not found in time, or for a job's output that its queue holds",

@@ -13,7 +13,7 @@ import {
   scanCatalog,
 } from "../../../services/streams/listing/catalog.ts";
 import { type ListedOutput, settingsOfOutput } from "../../../services/streams/listing/output-cursor.ts";
-import type { TailSummary } from "../../../services/streams/service/peek.ts";
+import { hasUncountedGaps, type TailSummary } from "../../../services/streams/service/peek.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { CatalogResponse, CatalogStream } from "../schemas/catalog.ts";
@@ -98,16 +98,11 @@ function describeEntry(entry: CatalogEntry, parts: readonly StreamEntry[], tails
     expiresAtMs,
     ...sumTails(parts, tails),
     bytes: sumSizes(parts, tails),
-    ...(parts.some(hasUncountedGaps) && { compacted: true as const }),
+    ...(parts.some((part) => hasUncountedGaps(part, tails.get(part.streamId))) && { compacted: true as const }),
   };
   if (isStream(entry)) return { kind: "stream", ...common, partitions: 1, closed: tails.get(entry.streamId)?.isClosed ?? entry.isClosed };
   const kind = entry.scaling === null ? "partitioned" : "elastic";
   return { kind, ...common, partitions: entry.active.length, closed: entry.status === "closed" };
-}
-
-/** Only thinning keeps a count of the records that it has removed. */
-function hasUncountedGaps({ base, thinned, erased }: StreamEntry): boolean {
-  return (base !== undefined && thinned === undefined) || erased !== undefined;
 }
 
 function describeOutput(output: ListedOutput): Static<typeof CatalogStream> {

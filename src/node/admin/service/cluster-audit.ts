@@ -12,6 +12,7 @@ import { listenerOf } from "../../../services/ownership/owner-listener.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import { sourceOfQueue } from "../../../services/queues/definitions/directory.ts";
 import { queueStreamName } from "../../../services/queues/definitions/queue-service.ts";
+import { hasUncountedGaps } from "../../../services/streams/service/peek.ts";
 import { defaultSource } from "../../../wire/queue-settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import { askEveryNode } from "../metrics/every-node.ts";
@@ -94,6 +95,7 @@ export class ClusterAudit {
     const known = { isTopic: first.segment !== undefined, ...(hasOtherName && { source: streamName }) };
     if (tails === null || tails.size < entries.length) return { records: null, ...known };
     const counts = entries.map((entry) => recordCountBelow(entry, tails.get(entry.streamId)?.nextOffset ?? 0));
-    return { records: counts.reduce((sum, count) => sum + count, 0), ...known };
+    const mayHaveGaps = entries.some((entry) => hasUncountedGaps(entry, tails.get(entry.streamId)));
+    return { records: counts.reduce((sum, count) => sum + count, 0), ...(mayHaveGaps && { mayHaveGaps }), ...known };
   }
 }

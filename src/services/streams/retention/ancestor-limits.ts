@@ -20,18 +20,10 @@ export async function limitsOfSegments(
   bytes: number,
   measure: MeasureSegment,
 ): Promise<Map<number, number>> {
-  const oldestFirst = segments.toSorted((left, right) => left.segment.segmentId - right.segment.segmentId);
-  const byId = new Map(oldestFirst.map((entry) => [entry.segment.segmentId, entry.segment]));
-  const parentsOf = ({ segment }: SegmentEntry) => segment.parents.flatMap((id) => byId.get(id) ?? []);
-
-  /** The size of each sealed segment together with its share of its ancestors. */
-  const lineageBytes = new Map<number, number>();
+  const { oldestFirst, parentsOf } = arrange(segments);
+  const sealed = segments.filter(({ segment }) => segment.seal !== null);
+  const lineageBytes = await measureLineages(sealed, bytes, measure);
   const lineageOf = (segmentId: number) => lineageBytes.get(segmentId) ?? 0;
-  for (const entry of oldestFirst) {
-    if (entry.segment.seal === null) continue;
-    const inherited = parentsOf(entry).reduce((sum, parent) => sum + lineageOf(parent.segmentId) * shareOf(parent, entry.segment), 0);
-    lineageBytes.set(entry.segment.segmentId, (await measure(entry, bytes)) + inherited);
-  }
 
   const limits = new Map<number, number>();
   for (const entry of oldestFirst.toReversed()) {
@@ -47,6 +39,29 @@ export async function limitsOfSegments(
     }
   }
   return limits;
+}
+
+/** Returns the size of each segment together with its share of its ancestors, by segment id. `segments` must include those. */
+export async function measureLineages(
+  segments: readonly SegmentEntry[],
+  bytesMax: number,
+  measure: MeasureSegment,
+): Promise<Map<number, number>> {
+  const { oldestFirst, parentsOf } = arrange(segments);
+  const lineageBytes = new Map<number, number>();
+  const lineageOf = (segmentId: number) => lineageBytes.get(segmentId) ?? 0;
+  for (const entry of oldestFirst) {
+    const inherited = parentsOf(entry).reduce((sum, parent) => sum + lineageOf(parent.segmentId) * shareOf(parent, entry.segment), 0);
+    lineageBytes.set(entry.segment.segmentId, (await measure(entry, bytesMax)) + inherited);
+  }
+  return lineageBytes;
+}
+
+function arrange(segments: readonly SegmentEntry[]) {
+  const oldestFirst = segments.toSorted((left, right) => left.segment.segmentId - right.segment.segmentId);
+  const byId = new Map(oldestFirst.map((entry) => [entry.segment.segmentId, entry.segment]));
+  const parentsOf = ({ segment }: SegmentEntry) => segment.parents.flatMap((id) => byId.get(id) ?? []);
+  return { oldestFirst, parentsOf };
 }
 
 /** The fraction of `whole` that lies in `part`. */

@@ -19,15 +19,18 @@ export class LinkPages {
     private readonly links: Links,
   ) {}
 
-  async read({ order, after, limit }: LinkPageRequest): Promise<LinkPage> {
+  async read({ order, after, limit, stream }: LinkPageRequest): Promise<LinkPage> {
+    if (stream !== undefined) return this.#readStream(stream, limit);
     if (order === "created" && after !== null) return this.#readByCreation(after, limit);
     const pending = (await this.#findAll(this.links.grownStreamIds())).filter((link) => lagOf(link) > 0);
-    const totals: LinkTotals = {
-      linkCount: await this.#count(),
-      pendingCount: pending.length,
-      lag: pending.reduce((sum, link) => sum + lagOf(link), 0),
-    };
+    const totals = totalsOf(await this.#count(), pending);
     return { ...(order === "lag" ? this.#readByLag(pending, limit) : this.#readByCreation(null, limit)), totals };
+  }
+
+  #readStream(name: string, limit: number): LinkPage {
+    const links = this.links.findByName(name).sort((left, right) => lagOf(right) - lagOf(left));
+    const pending = links.filter((link) => lagOf(link) > 0);
+    return { links: links.slice(0, limit), totals: totalsOf(links.length, pending) };
   }
 
   /** Names that do not exist come first. A position is such a name, or else the id of a stream. */
@@ -89,6 +92,10 @@ export class LinkPages {
       if (pause !== null) await pause;
     }
   }
+}
+
+function totalsOf(linkCount: number, pending: readonly StreamLink[]): LinkTotals {
+  return { linkCount, pendingCount: pending.length, lag: pending.reduce((sum, link) => sum + lagOf(link), 0) };
 }
 
 function lagOf({ position, tail }: StreamLink): number {

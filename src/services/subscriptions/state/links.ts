@@ -141,6 +141,11 @@ export class Links {
     return entry === null ? null : this.#linkOf(entry);
   }
 
+  /** Returns the link of a stream, or those of a topic's segments. */
+  findByName(name: string): StreamLink[] {
+    return streamIdsOfName(this.view, name).flatMap((streamId) => this.find(streamId) ?? []);
+  }
+
   /** Returns the cursors that these links lack. They must be stored before a worker gets the links; see `resolveAcks`. */
   missingCursors(links: readonly StreamLink[]): StoredCursor[] {
     return links.flatMap(({ streamId, position }): StoredCursor[] =>
