@@ -137,7 +137,7 @@ function queueHead(name, tags, buttons) {
 const OUTPUT_TTL_MS_DEFAULT = 86_400_000;
 
 function settingTags(queue) {
-  const { source, finishedJobs, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax, outputTtlMs } = queue;
+  const { source, finishedJobs, ordered, leaseMs, attemptsMax, delayMs, historyMax, outputTtlMs } = queue;
   const texts = [
     queue.protected && "protected",
     ordered && "ordered by key",
@@ -146,7 +146,7 @@ function settingTags(queue) {
     describeKeyRate(queue),
     `lease ${formatDuration(leaseMs)}`,
     attemptsMax === null ? "unlimited attempts" : formatNumberOf(attemptsMax, "attempt"),
-    backoffMs === 0 ? "no backoff" : `backoff ${formatDuration(backoffMs)} to ${formatDuration(backoffMaxMs)}`,
+    describeBackoff(queue),
     delayMs > 0 && `delay ${formatDuration(delayMs)}`,
     historyMax !== undefined && (historyMax === 0 ? "no history" : `history of ${formatNumberOf(historyMax, "job")}`),
     queue.keepFinishedMs > 0 && `finished jobs kept for ${formatDuration(queue.keepFinishedMs)}`,
@@ -158,6 +158,12 @@ function settingTags(queue) {
     ...texts.filter(Boolean).map((text) => element("span", { class: "tag" }, text)),
     ...(finishedJobs ? [element("a", { class: "tag", href: streamHref(finishedJobs) }, `finished jobs in ${finishedJobs}`)] : []),
   ];
+}
+
+/** If the first backoff is not below the longest, every retry waits for the first. */
+function describeBackoff({ backoffMs, backoffMaxMs }) {
+  if (backoffMs === 0) return "no backoff";
+  return `backoff ${formatDuration(backoffMs)}${backoffMs < backoffMaxMs ? ` to ${formatDuration(backoffMaxMs)}` : ""}`;
 }
 
 /** A healthy reader is often a few seconds behind, which needs no warning. */
