@@ -209,7 +209,7 @@ describeInBrowser("operations", () => {
       await page.locator('.live-panel [data-offset="6000"]').waitFor();
       await write([{ key: "new", body: "2" }]);
       await page.locator('[data-offset="6001"]').waitFor();
-      expect(await page.locator(".record-offset").allTextContents()).toEqual(["6001", "6000"]);
+      expect((await page.locator(".record-offset").allTextContents()).slice(0, 4)).toEqual(["6001", "6000", "5900", "5800"]);
     },
     TEST_MS_MAX,
   );
