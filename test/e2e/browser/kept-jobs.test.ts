@@ -238,10 +238,12 @@ describeInBrowser("kept jobs", () => {
       await queue.send("address", { key: "anna" });
       await queue.receive();
       await client.stream("/private").erase("anna", { until: "unreadable" });
+      // The queue may trim its source while the page reads it.
+      dashboard.expectFailures(/status of 410 .*\/pico\/private\?/);
       const page = await dashboard.open("#/streams/private");
       await page
         .getByRole("list", { name: "Reached", exact: true })
-        .getByText(/finished job/)
+        .getByText("1 finished job")
         .waitFor();
       await visit(page, "#/streams/private-ends");
       await page.getByText("for the copies of erased jobs. 1 record erased.").waitFor();
