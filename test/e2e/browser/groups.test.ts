@@ -92,13 +92,8 @@ describeInBrowser("consumer groups", () => {
       await page.getByRole("img", { name: /Total lag.*Records40$/ }).waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
 
-      // The busiest streams include the group's hidden stream for as long as it is written to.
-      await page.getByRole("link", { name: "Overview" }).click();
-      const hiddenStream = page.getByRole("link", { name: `group ${GROUP}` });
-      for (let round = 0; round < 200 && !(await hiddenStream.isVisible()); round++) {
-        await send("PUT", `${groupPath(GROUP)}/offsets`, { offsets: { [STREAM]: { position: 10, metadata: String(round).repeat(1000) } } });
-        await Bun.sleep(100);
-      }
+      await page.goBack();
+      await page.getByText("Groups that begin with bill: 1").waitFor();
 
       // Stands in for a unit whose owner does not respond.
       await page.route("**/pico/_groups/*", async (route) => {
@@ -107,7 +102,7 @@ describeInBrowser("consumer groups", () => {
         Object.assign(group.units[0], { nextSeq: null, lag: null, lagMs: null });
         await route.fulfill({ response, json: group });
       });
-      await hiddenStream.click();
+      await page.getByRole("link", { name: GROUP }).click();
       await page.getByText("at least 5", { exact: true }).waitFor();
       expect(await cellsOf(STREAM)).toEqual(["10", "unknown", "unknown", "unknown", memberId, "–", "Reset"]);
       await page.setViewportSize({ width: 390, height: 844 });
