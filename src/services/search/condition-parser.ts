@@ -76,7 +76,7 @@ export function parseConditions(term: string): Condition[] {
     start = index + and.length;
   }
   conditions.push(parseCondition(term.slice(start).trim()));
-  rejectEmptyRange(term, conditions);
+  rejectSwappedBounds(term, conditions);
   return conditions;
 }
 
@@ -139,25 +139,27 @@ function unquote(term: string, json: string): string {
   }
 }
 
-/** Two items of an array could meet such bounds, but they are almost always swapped, or meant as alternatives. */
-function rejectEmptyRange(term: string, conditions: readonly Condition[]): void {
+/**
+ * Two items of an array could meet such bounds, but they are almost always a mistake, or meant as alternatives. Equal bounds are accepted,
+ * because a program that searches from its last time until now may well compute them.
+ */
+function rejectSwappedBounds(term: string, conditions: readonly Condition[]): void {
   for (const lower of conditions.filter(({ operator }) => operator.startsWith(">"))) {
     const uppers = conditions.filter(({ operator, steps }) => operator.startsWith("<") && Bun.deepEquals(steps, lower.steps));
-    if (!uppers.some((upper) => isEmptyRange(lower, upper))) continue;
+    if (!uppers.some((upper) => areSwapped(lower, upper))) continue;
     const remedy = "swap the bounds for the values between them, or search for each bound in turn for those outside";
     throw invalid(term, `no value is within these bounds; ${remedy}`);
   }
 }
 
-function isEmptyRange(lower: Condition, upper: Condition): boolean {
+function areSwapped(lower: Condition, upper: Condition): boolean {
   const [from] = lower.operands;
   const [to] = upper.operands;
   if (from === undefined || to === undefined) return false;
   // Each bound decides how fields are compared with it, so both must agree.
   const toOrder = compileComparison({ ...from, operator: lower.operator }).order(JSON.stringify(to.value));
   const fromOrder = compileComparison({ ...to, operator: upper.operator }).order(JSON.stringify(from.value));
-  const includesBounds = lower.operator === ">=" && upper.operator === "<=";
-  return includesBounds ? toOrder < 0 && fromOrder > 0 : toOrder <= 0 && fromOrder >= 0;
+  return toOrder < 0 && fromOrder > 0;
 }
 
 function rejectMistakes(term: string, operator: string, operand: string): void {

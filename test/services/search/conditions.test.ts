@@ -190,6 +190,7 @@ describe("the syntax", () => {
     ['.a IN ["x, y", "1.10", ") and .b = 1"] and .a != z', ['"x, y"', '"1.10"', '") and .b = 1"'], ['"x"', '"1.1"']],
     [".a not in (x, 7)", ['"y"', "8", "null"], ['"x"', "7", '["y","x"]']],
     [".a >= 5 and .a <= 5", ["5"], ["4"]],
+    [".a >= 2030-01-31T12:00:00Z and .a < 2030-01-31T12:00:00Z", [], ['"2030-01-31T12:00:00Z"']],
     [".a >= 2030 and .a < 2030-02-01", ['"2030-01-31"'], ['"2030-02-01"']],
     ['.a > "1,000"', ['"2"'], ['"0"']],
   ])("%s", check);
@@ -212,7 +213,7 @@ describe("the syntax", () => {
     ["id in (a, b)", 'write ".id in (a, b)"'],
     [".n between 1 and 5", "one of = !="],
     [".n > 10 and .n < 5", "no value is within these bounds"],
-    [".n < 5 and .b = 1 and .n >= 5", "no value is within these bounds"],
+    [".n < 5 and .b = 1 and .n >= 6", "no value is within these bounds"],
     [".at >= 2030-02-01 and .at <= 2030-01-31T12:00:00Z", "no value is within these bounds"],
     [".a = 1, .b = 2", 'with "and"'],
     [".a > 5 and < 10", 'with "and"'],
