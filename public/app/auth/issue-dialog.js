@@ -125,10 +125,10 @@ export function openIssueDialog(own, onIssued) {
     const groups = parseMatchers(consumerGroups.value);
     const rights = role.value === "" ? readOwnChoices() : readRole();
     const scope = { ...rights, ...(groups.length > 0 && { consumerGroups: groups }), expiresAtMs, limits: limits.read() };
-    const request = { id: id.value.trim(), scope, ...(role.value !== "" && { role: role.value }) };
-    const preview = await previewToken(request);
+    const hasRole = role.value !== "";
+    const preview = await previewToken({ id: id.value.trim(), scope, ...(hasRole && { role: role.value }) });
     const issue = async () => {
-      onIssued(await issueToken(request));
+      onIssued(await issueToken({ id: preview.id, scope: hasRole ? withOperationsOf(preview, scope) : scope }));
       dialog.close();
     };
     // The user may have dismissed the form while the node was reading it.
@@ -137,6 +137,11 @@ export function openIssueDialog(own, onIssued) {
     return STAY_OPEN;
   };
   const dialog = openDialog({ title: "Issue a token", content, submitLabel: "Review", isReady: () => id.value.trim() !== "", submit });
+}
+
+/** The token gets the operations that the user has reviewed. A node of an earlier release would ignore the name of their role. */
+function withOperationsOf({ scope: { groups, ops, tokens } }, scope) {
+  return { ...scope, groups, ops, tokens };
 }
 
 function roleSelect() {

@@ -143,6 +143,11 @@ describeInBrowser("roles", () => {
       await admin.getByLabel("Role").selectOption("Viewer");
       await admin.getByLabel("Streams", { exact: true }).fill("/shared/mail");
       await admin.getByRole("button", { name: "Review" }).click();
+      // During an upgrade, a node that does not know the member `role` may get the request.
+      await admin.route("**/admin/tokens", (route) => {
+        const body = route.request().postDataJSON();
+        return route.continue(body === null ? {} : { postData: { ...body, role: undefined } });
+      });
       await admin.getByRole("button", { name: "Issue", exact: true }).click();
       const page = await openWith(await admin.locator(".secret .command").textContent());
       await open(page, { hash: "#/queues/%2Fshared%2Fmail?tab=dead", shows: "no such address" });
