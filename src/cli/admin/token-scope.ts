@@ -2,7 +2,7 @@
 
 import fs from "node:fs/promises";
 import { resolve } from "node:path";
-import { ROLES, scopeOfRole, VIEW_OPERATIONS } from "../../domain/auth/roles.ts";
+import { ROLES, scopeOfRoleOn, VIEW_OPERATIONS } from "../../domain/auth/roles.ts";
 import {
   AUDIENCES,
   type Audience,
@@ -84,9 +84,8 @@ function buildScope(values: FlagValues): ScopeInput {
   const withRights = readStreamsWithRights(values, "--stream /a --read --prefix /b/ --write");
   const otherRole = values.list("--role").find(({ text }) => text !== roleName);
   if (otherRole !== undefined) throw invalidFlagValue(otherRole, `is followed by --role ${roleName}, but a token has one role; keep one`);
-  const isNarrowed = namedStreams.length > 0 && !namedStreams.some((matcher) => "prefix" in matcher && matcher.prefix === "/");
-  const role = roleName === null ? null : scopeOfRole(roleName, { isNarrowed });
-  const streams = role !== null && namedStreams.length === 0 ? ROOT_SCOPE.streams : namedStreams;
+  const streams = roleName !== null && namedStreams.length === 0 ? ROOT_SCOPE.streams : namedStreams;
+  const role = roleName === null ? null : scopeOfRoleOn(roleName, streams);
   const tokens = role !== null && namedTokens.length === 0 ? role.tokens : namedTokens;
   const namedOps = [...(values.isOn("--view") ? VIEW_OPERATIONS : []), ...readWords(values, "--op", PERMISSIONS)];
   const ops = role === null ? namedOps : [...new Set([...role.ops, ...namedOps])];
