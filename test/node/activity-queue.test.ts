@@ -8,7 +8,7 @@ test("handles one activity request per event loop turn, and sheds requests beyon
   const loop = new SteppedLoop();
   const described: (number | null)[] = [];
   const collector = { activity: (sinceMs: number | null) => described.push(sinceMs) };
-  const source = createAdminService({ collector, work: new WorkQueue(loop) } as unknown as AdminServiceDeps);
+  const source = createAdminService({ collector, settings: {}, work: new WorkQueue(loop) } as unknown as AdminServiceDeps);
   for (let index = 0; index < LANE_JOBS_MAX.admin; index++) void source.activity(index, null);
   expect(await source.activity(null, null).catch((error: unknown) => error)).toMatchObject({ code: "unavailable" });
   loop.turn();

@@ -9,7 +9,7 @@ import { changeConfig, readConfig } from "../topic/api.js";
 import { consequencesOf } from "./consequences.js";
 import { makeSettingsForm, readSettings } from "./form.js";
 import { describeSizeLimit, readLimitedSize } from "./limited-size.js";
-import { removesRecords, shortensTableRetention } from "./retention.js";
+import { removesRecords, SIZE_LIMIT_SETTING, shortensTableRetention } from "./retention.js";
 
 /** `files` is the page's summary of files, which does not poll. */
 export async function openSettingsDialog(name, stream, files) {
@@ -26,7 +26,7 @@ export async function openSettingsDialog(name, stream, files) {
     settings.filter((setting) => (isElastic ? setting.name !== "partitions" : setting.section !== "scaling")),
     config,
     { protected: config.protected ? permissions.refusalOf(REQUESTS.unprotectStream) : null },
-    { retentionBytes: sizeHint },
+    { [SIZE_LIMIT_SETTING]: sizeHint },
   );
   const withDefaults = (values) => Object.fromEntries(settings.map((setting) => [setting.name, values[setting.name] ?? setting.default]));
   const save = async (changes) => {

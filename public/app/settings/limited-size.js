@@ -1,4 +1,4 @@
-/** The size that `retentionBytes` limits. Unlike the stored size, it is before compression, and that of one partition or segment. */
+/** The size to which a stream's size limit applies. Unlike the stored size, it is before compression, and that of one partition or segment. */
 import { formatBytes } from "../format.js";
 import { sendForJson } from "../requests.js";
 import { encodeName } from "../routes.js";

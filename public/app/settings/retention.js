@@ -1,6 +1,8 @@
 /** Describes and compares the settings that decide which records a stream keeps. */
 import { formatBytes, formatDuration } from "../format.js";
 
+export const SIZE_LIMIT_SETTING = "retentionBytes";
+
 export function formatRetention({ retentionMs, retentionBytes }) {
   const limits = [
     retentionMs === null ? [] : formatDuration(retentionMs),

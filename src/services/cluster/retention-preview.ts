@@ -8,7 +8,7 @@ import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
 import { limitsOfSegments, measureLineages } from "../streams/retention/ancestor-limits.ts";
-import { findTrimPoint } from "../streams/retention/trim-point.ts";
+import { findTrimPoint, sizeLimitOf } from "../streams/retention/trim-point.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, readOnly } from "./owner-calls.ts";
 import type { RecordCounter, StreamRange } from "./record-counter.ts";
@@ -80,7 +80,7 @@ export class RetentionPreview {
   /** Throws `not_found` for an unknown name. */
   async measureSize(name: string): Promise<LimitedSize> {
     const entries = await this.#entriesOf(name);
-    const bytesMax = Math.max(MEASURED_BYTES_MAX, entries[0]?.settings.retention?.bytes ?? 0);
+    const bytesMax = Math.max(MEASURED_BYTES_MAX, ...entries.map(sizeLimitOf));
     const sizes = new Map<number, number>();
     await mapConcurrently(entries, CONCURRENT_SEGMENTS_MAX, async (entry) => {
       sizes.set(entry.streamId, await this.#measure(entry, bytesMax));

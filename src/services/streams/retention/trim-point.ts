@@ -45,3 +45,8 @@ export async function findTrimPoint(engine: Pick<Engine, "findByTime" | "findByS
   }
   return point;
 }
+
+/** Returns 0 for a stream without a size limit. */
+export function sizeLimitOf({ settings }: StreamEntry): number {
+  return settings.retention?.bytes ?? 0;
+}
