@@ -78,7 +78,7 @@ export class IdConflicts {
     });
     const { jobs, isComplete } = await this.intake.duplicates.findUnread(digests);
     if (!isComplete) {
-      const problem = "a newer job with the id of a dead letter may be in a part of the backlog that the queue has not searched yet";
+      const problem = "a newer job with the same id may be in a part of the backlog that the queue has not searched yet";
       throw unavailable(`${problem}; let the workers catch up`);
     }
     return [...redriven, ...jobs.map((job) => ({ digest: job.digest, origin: job.origin, isPending: () => this.#willRun(job) }))];

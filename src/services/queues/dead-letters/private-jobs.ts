@@ -22,6 +22,7 @@ import type { SentPrivately } from "../definitions/queue-service.ts";
 import { type DeadLetterSender, hasGeneratedId, jobIdOf } from "../definitions/record-headers.ts";
 import { digestOf, isWithinWindow, originOfId, UNENDED } from "../state/deduplication/job-ids.ts";
 import type { Position } from "../state/entries/entry.ts";
+import type { IdConflicts, UnreadHolder } from "./id-conflicts.ts";
 
 export interface PrivateRecord extends Position {
   readonly record: StoredRecord;
@@ -63,6 +64,7 @@ export class PrivateJobs {
   constructor(
     private readonly context: QueueContext,
     private readonly intake: Intake,
+    private readonly idConflicts: IdConflicts,
   ) {}
 
   /**
@@ -118,12 +120,14 @@ export class PrivateJobs {
   async send(record: NewRecord, resent: JobOrigin | null, effects: Effects): Promise<SentPrivately> {
     const id = jobIdOf(record);
     const digest = id === null ? null : digestOf(id);
-    const findOriginal = (): JobOrigin | null => (digest === null ? null : this.#findOriginal(digest, record, resent));
+    const unread = digest === null || resent === null ? [] : await this.#prepareTakeover(digest, resent);
+    const findOriginal = (): JobOrigin | null => {
+      if (digest === null) return null;
+      return this.#findOriginal(digest, record, resent) ?? unread.find((job) => job.isPending())?.origin ?? null;
+    };
     const earlier = findOriginal();
     if (earlier !== null) return { origin: earlier, isDuplicate: true };
     this.#requireRoom();
-    // The duplicates of the old job must not run once its window is gone.
-    if (digest !== null && resent !== null) await this.intake.duplicates.dropDuplicatesOfId(resent, digest);
     let original: JobOrigin | null = null;
     const added = await this.add(
       () => record,
@@ -138,6 +142,14 @@ export class PrivateJobs {
       },
     );
     return { origin: original ?? added, isDuplicate: original !== null };
+  }
+
+  /** Returns the jobs with the id that the queue has yet to read. It would drop such a job, although that is newer than the resent one. */
+  async #prepareTakeover(digest: string, resent: JobOrigin): Promise<UnreadHolder[]> {
+    if (this.context.state.config.settings.deduplicationMs === 0) return [];
+    // The duplicates of the old job must not run once its window is gone.
+    await this.intake.duplicates.dropDuplicatesOfId(resent, digest);
+    return this.idConflicts.findUnread([digest]);
   }
 
   /** Unlike a job in the source, a private one takes memory at once. */

@@ -38,9 +38,9 @@ export function openDeadLetters(context: QueueContext, { metadata, queues, reade
   const appender = new DeadLetterAppender(context, streamOptions, log);
   const reader = new DeadLetterReader(context, queues);
   const mover = new DeadLetterMover(context, queues);
-  const privateJobs = new PrivateJobs(context, intake);
-  const singleRedrives = new SingleRedrives(context, { metadata, intake, privateJobs });
   const idConflicts = new IdConflicts(context, intake, reader.index);
+  const privateJobs = new PrivateJobs(context, intake, idConflicts);
+  const singleRedrives = new SingleRedrives(context, { metadata, intake, privateJobs });
   const deps = { appender, mover, reader, streamOptions, queues, readers, intake, singleRedrives, idConflicts };
   const actions = new DeadLetterActions(context, deps);
   return { context, intake, readers, appender, mover, reader, streamOptions, actions, privateJobs, idConflicts };

@@ -51,6 +51,28 @@ test("a repeat returns the copy even if that has died", async () => {
   expect(await resend(queue, first)).toEqual({ ref, isDuplicate: true });
 });
 
+test.each(["cancelled", "died"])("a newer job in the backlog keeps the id of one that has %s", async (ending) => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const first = await ENDINGS[ending](queue);
+  await cluster.clock.advance(10);
+  const newer = await queue.post({ id, body: "corrected" });
+  await cluster.clock.advance(10);
+  expect(await resend(queue, first)).toEqual({ ref: newer, isDuplicate: true });
+  expect(await queue.refsReceived()).toEqual([newer]);
+});
+
+test("a duplicate in the backlog neither stops the resend of its original nor runs", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const first = await ENDINGS.succeeded(queue);
+  await queue.post({ id });
+  await cluster.clock.advance(10);
+  const sent = await resend(queue, first);
+  expect(sent.isDuplicate).toBeUndefined();
+  expect(await queue.refsReceived()).toEqual([sent.ref]);
+});
+
 test("an unfinished job keeps its id", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
