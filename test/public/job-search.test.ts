@@ -18,7 +18,7 @@ const { locateJob } = await load("job/job-location.js");
 const { noticeOf } = await load("job/job-notice.js");
 const { describeSuccesses, selectForResend } = await load("panel/resend.js");
 const { REMEMBERED_JOBS_MAX, sendOnce, wasResent } = await load("panel/resent-jobs.js");
-const { titleOf } = await load("job/job-facts.js");
+const { ownIdOf, titleOf } = await load("job/job-facts.js");
 const { canSendAgain, describeFateOfDead } = await load("sending.js");
 
 afterEach(() => mock.restore());
@@ -148,8 +148,15 @@ test("a resend says how many of its jobs had succeeded", () => {
 });
 
 test("a resend remembers only the latest jobs", async () => {
-  for (let at = 0; at <= REMEMBERED_JOBS_MAX; at++) await sendOnce({ ref: `sent-${at}` }, "id", () => {});
+  for (let at = 0; at <= REMEMBERED_JOBS_MAX; at++) await sendOnce({ ref: `sent-${at}` }, "id", () => ({}));
   expect([0, 1, REMEMBERED_JOBS_MAX].map((at) => wasResent({ ref: `sent-${at}` }))).toEqual([false, true, true]);
+});
+
+test("a job whose id was taken counts as resent only if an earlier request may have taken it", async () => {
+  const jobs = [{ ref: "refused" }, { ref: "in-doubt" }];
+  await expect(sendOnce(jobs[1], "id", () => Promise.reject(new Error("no response")))).rejects.toThrow("no response");
+  for (const job of jobs) await sendOnce(job, "id", () => ({ isIdTaken: true }));
+  expect(jobs.map(wasResent)).toEqual([false, true]);
 });
 
 test("a resend takes one of the SQS messages that share a group and a deduplication id", () => {
@@ -313,6 +320,14 @@ test.each([
   ["Failed query: insert … duplicate key", "duplicate key"],
 ])("a search for the summary %j suggests a part that the error has", (query, part) => {
   expect(adviceWithoutMatches(query)).toEndWith(`such as: ${part}`);
+});
+
+test("a job keeps an id that only resembles that of a schedule's job", () => {
+  const id = "run-4711-main:linux";
+  const headers = [{ name: "pico-message-id", value: id }];
+  const ofSchedule = [...headers, { name: "pico-schedule", value: "linux" }];
+  expect([titleOf({ seq: 3, headers }), titleOf({ seq: 3, headers: ofSchedule })]).toEqual([`Job ${id}`, "Job linux #3"]);
+  expect(ownIdOf({ state: "done", id, headers: [] })).toBe(id);
 });
 
 test("a job's title has an id that only resembles that of a copy", () => {

@@ -3,7 +3,7 @@
  * count is `{ records, isExact, mayHaveGaps }`, where `records` is an upper bound unless it is exact.
  */
 import { formatNumberOf } from "../format.js";
-import { RequestError, sendForJson } from "../requests.js";
+import { sendForJson } from "../requests.js";
 import { encodeName, encodeQuery } from "../routes.js";
 import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 import { pollSlowly } from "./slow-poll.js";
@@ -11,7 +11,10 @@ import { pollSlowly } from "./slow-poll.js";
 const RANGES_PER_REQUEST = 100;
 const NO_RECORDS = { records: 0, isExact: true, mayHaveGaps: false };
 
-/** Each range is `{ segment, from, to }`, where `segment` is null for a plain stream. */
+/**
+ * Each range is `{ segment, from, to }`, where `segment` is null for a plain stream. If the node cannot count, the offsets are an upper
+ * bound: a trim or a reset may be the very remedy for records that cannot be read, and a node of an earlier release lacks the route.
+ */
 export async function countRanges(name, ranges, signal) {
   const filled = ranges.filter(({ from, to }) => from < to);
   const counts = [];
@@ -20,9 +23,8 @@ export async function countRanges(name, ranges, signal) {
     const texts = part.map(({ segment, from, to }) => `${segment ?? 0}:${from}-${to}`);
     try {
       counts.push(await requestCount(name, texts, signal));
-    } catch (error) {
-      // A node of an earlier release does not have the route.
-      if (!(error instanceof RequestError) || ![400, 404].includes(error.status)) throw error;
+    } catch {
+      signal?.throwIfAborted();
       counts.push(...part.map(({ from, to }) => ({ records: to - from, isExact: false, mayHaveGaps: true })));
     }
   }

@@ -105,8 +105,7 @@ function describeOffsets({ startOffset, nextOffset }) {
 async function describeTrim({ name, segment, head, first }, signal) {
   const { startOffset, nextOffset } = head;
   if (first <= startOffset) return "This removes no record.";
-  // A stream whose records cannot be read must still be possible to trim.
-  const count = (from, to) => countRanges(name, [{ segment, from, to }], signal).catch(() => ({ records: to - from, isExact: false }));
+  const count = (from, to) => countRanges(name, [{ segment, from, to }], signal);
   const [removed, kept] = await Promise.all([count(startOffset, first), count(first, nextOffset)]);
   const keptText = kept.records === 0 ? "none" : `${kept.isExact ? "" : "up to "}${formatCount(kept.records)}`;
   return `This removes ${removed.records === 0 ? "no record" : formatRecords(removed)}, and keeps ${keptText}.`;

@@ -119,6 +119,12 @@ describeInBrowser("removed records", () => {
     await press("Reset");
     await page.getByRole("dialog").getByText("End", { exact: true }).click();
     await see("The group will skip 10 records that it has not read.");
+    // A reset may be the way past records that cannot be read.
+    dashboard.expectFailures(/status of 500 .*_sys\/count/);
+    await page.route("**/_sys/count/**", (route) => route.fulfill({ status: 500 }));
+    await page.getByRole("dialog").getByText("Start", { exact: true }).click();
+    await see("The group will read up to 50 records again.");
+    await page.unroute("**/_sys/count/**");
     await leaveDialog();
   });
 

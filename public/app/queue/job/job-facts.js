@@ -60,7 +60,7 @@ export function stateLabelOf({ state, outcome, lost, movedTo, replacedBy, duplic
 
 /** Returns the job's best name, and then its others: its id or its schedule, its key and its position. */
 export function namesOf(job) {
-  const id = ownIdOf(job) ?? scheduleOf(job);
+  const id = scheduleOf(job) ?? ownIdOf(job);
   const key = keyOf(job);
   const names = [id && shortened(id), key && (id ? `key ${shortened(key)}` : shortened(key)), positionOf(job)];
   return names.filter(Boolean);
@@ -76,14 +76,16 @@ export function titleOf(job) {
   return `Job ${nameOf(job)}`;
 }
 
-/** Leaves out an id that the dashboard, a schedule or a call has made up. */
+/** Leaves out an id that the dashboard or a call has made up. */
 export function ownIdOf(job) {
   const id = idOf(job);
   const isGenerated = DASHBOARD_ID.test(id ?? "") || (job.parent !== undefined && id?.startsWith(job.parent));
-  return isGenerated || scheduleOf(job) !== undefined ? undefined : id;
+  return isGenerated ? undefined : id;
 }
 
+/** A sender may choose an id of the same form. Only the headers tell, and a finished job has lost those. */
 function scheduleOf(job) {
+  if (headerOf(job, "pico-message-id") !== undefined && headerOf(job, "pico-schedule") === undefined) return undefined;
   return SCHEDULE_ID.exec(idOf(job) ?? "")?.[1];
 }
 

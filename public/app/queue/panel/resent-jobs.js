@@ -21,10 +21,13 @@ export function wasResent(job) {
 export async function sendOnce(job, newId, send) {
   const key = keyOf(job);
   if (wasResent(job)) return null;
-  if (!sends.has(key)) sends.set(key, newId);
+  const isRepeat = sends.has(key);
+  if (!isRepeat) sends.set(key, newId);
   if (sends.size > REMEMBERED_JOBS_MAX) sends.delete(sends.keys().next().value);
   const result = await send(sends.get(key));
+  // A repeat may have found its own job. Otherwise nothing was sent, and the user may try again once the id is free.
+  if (result.isIdTaken && !isRepeat) sends.delete(key);
   // The user may have logged out meanwhile.
-  if (sends.has(key)) sends.set(key, SENT);
+  else if (sends.has(key)) sends.set(key, SENT);
   return result;
 }
