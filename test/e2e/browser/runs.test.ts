@@ -170,6 +170,36 @@ describeInBrowser("runs", () => {
   );
 
   test(
+    "a redriven conversation and the newer one that it waits for are not each other's messages",
+    async () => {
+      const queue = await createQueue("support", { ordered: true, attemptsMax: 1 });
+      const older = await queue.send("hello", { key: "bob" });
+      const newer = await queue.send("hello again", { key: "bob" });
+      const chat = async (job) => {
+        await job.step("greet", () => "hi");
+        if (job.ref === older) throw new Error("the model is down");
+        await job.next("turn", HOUR_MS);
+      };
+      await eventually("the newer one waits", async () => {
+        await queue.work(chat, { untilIdle: true, onError: () => {} });
+        return (await queue.job(newer).describe()).wait !== undefined;
+      });
+      await queue.job(older).retry();
+
+      const page = await open(queueHash("support", `job=${newer}`));
+      await section(page, "Waiting messages")
+        .getByText(/^Not taken: .* cannot be taken/)
+        .waitFor();
+      await queue.send("anyone there?", { key: "bob" });
+      const olderPage = await open(queueHash("support", `job=${older}`));
+      const later = section(olderPage, "Later jobs of this key");
+      await later.getByText("anyone there?").waitFor();
+      expect(await later.getByRole("listitem").count()).toBe(1);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "a search of records understands a list, and finds a row from and until the second that it shows",
     async () => {
       await ok(ROOT, `${dashboard.picoUrl}/shop/clicks`, { method: "PUT" });

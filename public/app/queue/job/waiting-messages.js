@@ -4,7 +4,7 @@ import { formatMoment } from "../../format.js";
 import { nodeNowMs } from "../../node-clock.js";
 import { errorMessage } from "../../requests.js";
 import { queueHref } from "../../routes.js";
-import { listJobs } from "../api.js";
+import { findJob, listJobs } from "../api.js";
 import { nameOf, previewOf } from "./job-facts.js";
 
 const LISTED_MAX = 10;
@@ -48,7 +48,7 @@ export function makeWaitingMessages(name, signal) {
     const isUnfinished = job.state !== "done" && job.state !== "dead";
     isWanted = queue.ordered && hasSteps && isUnfinished && typeof job.key === "string" && job.key !== "";
     if (!isWanted) return render();
-    setText(title, takesMessages ? "Waiting messages" : "Later jobs of this key");
+    setText(title, takesMessages && job.blockedBy === undefined ? "Waiting messages" : "Later jobs of this key");
     node.ariaLabel = title.textContent;
     link.setAttribute("href", queueHref(name, { tab: "ready", search: `key:"${job.key.replace(/["\\]/g, "\\$&")}"` }));
     if (Date.now() >= nextLoadAtMs) void load(job, queue);
@@ -57,17 +57,28 @@ export function makeWaitingMessages(name, signal) {
 }
 
 /** Returns `{ jobs, isComplete }`, with those that are due first. */
-async function findLaterJobs(name, { ref, key, state: ownState }, queue, signal) {
+async function findLaterJobs(name, { ref, key, state: ownState, blockedBy }, queue, signal) {
   const states = ["ready", "delayed"].filter((state) => queue[state] > (state === ownState ? 1 : 0));
   // The job itself may be among the matches.
   const pages = await Promise.all(states.map((state) => listJobs(name, { state, filter: { key }, limit: LISTED_MAX + 1, signal })));
-  const jobs = pages.flatMap(({ messages }) => messages).filter((job) => job.ref !== ref);
-  return { jobs: jobs.slice(0, LISTED_MAX), isComplete: jobs.length <= LISTED_MAX && pages.every(({ next }) => next === undefined) };
+  // A redriven or rerun job may be behind a workflow of its key that has begun meanwhile.
+  const isAhead = (job) => job.ref === blockedBy || job.wait !== undefined || job.call !== undefined;
+  const later = pages.flatMap(({ messages }) => messages).filter((job) => job.ref !== ref && !isAhead(job));
+  const jobs = await Promise.all(later.slice(0, LISTED_MAX).map((job) => withObstacle(name, job, signal)));
+  return { jobs, isComplete: later.length <= LISTED_MAX && pages.every(({ next }) => next === undefined) };
+}
+
+/** Only a lookup says why a job is not taken. The job may have gone by then. */
+async function withObstacle(name, job, signal) {
+  if (job.state !== "ready") return job;
+  const [{ value: found }] = await Promise.allSettled([findJob(name, job.ref, signal)]);
+  return { ...job, notTaken: found?.notTaken };
 }
 
 function makeItem(queue, job) {
   const moment = (ms) => formatMoment(ms, nodeNowMs());
   const times = ` sent ${moment(job.timestamp)}${job.state === "delayed" ? `, due ${moment(job.dueAt)}` : ""}`;
   const link = element("a", { href: queueHref(queue, { job: job.ref }) }, nameOf(job));
-  return element("li", {}, link, element("span", { class: "job-facts" }, times), element("code", {}, previewOf(job)));
+  const obstacle = job.notTaken !== undefined && element("p", { class: "hint" }, `Not taken: ${job.notTaken}.`);
+  return element("li", {}, link, element("span", { class: "job-facts" }, times), element("code", {}, previewOf(job)), obstacle);
 }
