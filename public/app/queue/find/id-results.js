@@ -54,10 +54,11 @@ function matchItem(match) {
   );
 }
 
-function coverageOf({ lookups, gaps, hasMore, isShortOfMemory }) {
+function coverageOf({ lookups, gaps, hasMore, isShortOfMemory, unusedCount }) {
   const onlyKeptCount = [...lookups.values()].filter(({ hasOnlyKeptJobs }) => hasOnlyKeptJobs).length;
   return [
     `Searched ${formatNumberOf(lookups.size - gaps.length, "queue")}${hasMore ? " so far" : ""}.`,
+    unusedCount > 0 && `That leaves out ${formatNumberOf(unusedCount, "queue")} to which no job has ever been sent.`,
     hasMore && isShortOfMemory && "The node is short of memory, and searching the other queues takes more.",
     onlyKeptCount > 0 &&
       `In ${formatCount(onlyKeptCount)} of them, a finished job is found only for as long as the queue keeps it, which its settings show.`,

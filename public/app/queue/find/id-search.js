@@ -9,6 +9,8 @@ export class IdSearch {
   /** Whether some queues have yet to be searched. */
   hasMore = true;
   isShortOfMemory = false;
+  /** The queues that the node has left out, because they have never had a job. */
+  unusedCount = 0;
   error = null;
   #cursor = "";
   #filter;
@@ -62,11 +64,12 @@ export class IdSearch {
   async #searchPage(signal) {
     const path = `/pico/_sys/queues${encodeQuery({ ...this.#filter, jobId: this.id, cursor: this.#cursor })}`;
     const { value } = await waitingOutLimits(() => sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS }));
-    const { items, lookups, next, isShortOfMemory = false } = value;
+    const { items, lookups, next, isShortOfMemory = false, unusedCount = 0 } = value;
     if (lookups === undefined) throw new Error("a node of an earlier release has responded, which cannot search all queues");
     for (const [at, queue] of items.entries()) this.lookups.set(queue, lookups[at]);
     this.hasMore = next !== undefined;
     this.isShortOfMemory = isShortOfMemory;
+    this.unusedCount = unusedCount;
     this.#cursor = next;
     this.#onChange();
   }

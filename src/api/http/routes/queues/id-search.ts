@@ -32,6 +32,7 @@ interface SearchPage {
   readonly items: string[];
   readonly lookups: Lookup[];
   readonly next?: string;
+  readonly unusedCount?: number;
 }
 
 export function searchQueuesForId(call: AnyCall, id: string, request: SearchRequest): Promise<SearchPage> {
@@ -56,7 +57,9 @@ async function searchLikeliest(call: AnyCall, id: string, { list, limit }: Searc
   // A queue that has had no job may still have the finished jobs of a deleted queue of its name. It is asked only if no other has the id.
   const isFound = lookups.some(({ job }) => job !== undefined);
   const others = ranked.slice(items.length).filter((other) => !isFound || mayHaveHadJobs(other.stored));
-  return { items, lookups, ...((hasMore || others.length > 0) && { next: encodeCursor(CURSOR_MARK) }) };
+  if (hasMore || others.length > 0) return { items, lookups, next: encodeCursor(CURSOR_MARK) };
+  const unusedCount = queues.length - items.length;
+  return { items, lookups, ...(unusedCount > 0 && { unusedCount }) };
 }
 
 async function searchByName(call: AnyCall, id: string, { list, after, limit }: SearchRequest): Promise<SearchPage> {

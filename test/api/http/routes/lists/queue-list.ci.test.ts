@@ -108,6 +108,13 @@ test("a search finds a kept job and a recorded one by id and by reference, and n
   });
 });
 
+test("a search that has a match says how many unused queues it has left out", async () => {
+  for (const name of ["a", "b", "c"]) await change("PUT", `few/${name}`, "", {});
+  await endJob("few/b", "order-3");
+  const { items, next, unusedCount } = await list("prefix=few/&jobId=order-3&limit=1", ROOT);
+  expect([items, next, unusedCount]).toEqual([["few/b"], undefined, 2]);
+});
+
 test("the list refuses an unknown order, a cursor of another order, and a search with a sort", async () => {
   for (const query of ["sort=size", "sort=dead&cursor=YQ", "jobId=a&cursor=YQ", "jobId=a&sort=dead"]) {
     expect([query, await statusOf(ROOT, `${cluster.forwarding.pico}/_sys/queues?${query}`)]).toEqual([query, 400]);
