@@ -1,8 +1,10 @@
 /** The hints of the fields of settings. The node's descriptions are written for the API, which has fixed units and null. */
+import { SIZE_LIMIT_SETTING } from "./retention.js";
 
 /** For the settings whose descriptions make no sense beside a field. */
 const HINTS = {
   partitions: "It can only grow. More than 1 makes a stream a topic, and most keys then move to another partition",
+  [SIZE_LIMIT_SETTING]: "Trims all but the newest records that hold this much before compression, in each partition or segment",
   compactRetention: "Whether retention also trims a compacted stream. It does unless you choose ignore",
   schemaContext: "The registry's context that has the schemas, or . for its default context. If this is empty, the server looks for it",
   avroBytes: "Whether a key or body that is only Avro bytes or a decimal has its length first. If not set, one that may is not decoded",
