@@ -13,9 +13,10 @@ const MEANINGS = {
 
 /**
  * Returns `{ root, follow(name) }`. The panel is hidden until it follows a stream or topic that has had an erasure. It calls `onErased` when
- * records that the page may be showing have been erased.
+ * records that the page may be showing have been erased. A queue's copies may go later than the records, so with `showsCopies` it also calls
+ * that once they are unreadable.
  */
-export function makeErasurePanel({ feed, signal, title = "Latest erasure", onErased = () => {} }) {
+export function makeErasurePanel({ feed, signal, title = "Latest erasure", showsCopies = false, onErased = () => {} }) {
   const milestone = element("span", { class: "tag" });
   const progress = element("p");
   const note = element("p");
@@ -49,6 +50,7 @@ export function makeErasurePanel({ feed, signal, title = "Latest erasure", onEra
 
   let followedName = null;
   let knownId = null;
+  let wasUnderWay = false;
   const read = async () => {
     if (followedName === null) return;
     const { appliedId, latest } = (await sendForJson(`/pico/_sys/erased${encodeName(followedName)}`, { signal })).value;
@@ -56,7 +58,10 @@ export function makeErasurePanel({ feed, signal, title = "Latest erasure", onEra
     show(latest);
     const isNew = knownId !== null && appliedId > knownId;
     knownId = Math.max(knownId ?? 0, appliedId);
-    if (isNew) onErased();
+    const isUnderWay = latest?.milestone === "started";
+    const areCopiesGone = wasUnderWay && !isUnderWay;
+    wasUnderWay = isUnderWay;
+    if (isNew || (showsCopies && areCopiesGone)) onErased();
   };
   const readNow = pollSlowly(read, feed, signal);
   const follow = (name) => {

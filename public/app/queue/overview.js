@@ -5,7 +5,6 @@ import { makeChart } from "../charts.js";
 import { element, renderWhenChanged, setState } from "../dom.js";
 import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatMoment, formatNumberOf, NO_VALUE } from "../format.js";
 import { plotHistory } from "../history.js";
-import { makeErasurePanel } from "../pages/erasure-panel.js";
 import { markTabs, statTile } from "../pages/page-parts.js";
 import { queueHref, queuesHref, streamHref } from "../routes.js";
 import { makePause, makeProtection } from "./controls.js";
@@ -34,7 +33,7 @@ const HISTORY_FIELDS = ["ready", "leased", "delayed", "oldestAgeMs", "succeededP
  * `refresh` reloads the queue. Returns `{ head, node, jobs, follow(route), listHref(), plot(queue), show(queue) }`. The queue is null if it
  * is missing or, for `plot`, unknown. Call `plot` on every poll, and `show` only while the overview is on the page.
  */
-export function makeOverview(name, { feed, refresh, navigate, signal }) {
+export function makeOverview(name, { feed, erasurePanel, refresh, navigate, signal }) {
   let view = "jobs";
   /** The tab and the search of the jobs, which stay while another view is shown. */
   let listParameters = {};
@@ -47,7 +46,6 @@ export function makeOverview(name, { feed, refresh, navigate, signal }) {
   const protection = makeProtection(name, refresh);
   const warnings = element("div", { class: "panel-column", hidden: true });
   const tiles = element("div", { class: "tiles small-tiles queue-tiles" }, statTiles(null));
-  const erasure = makeErasurePanel({ feed, signal, title: "Latest erasure in the source" });
   const tabs = element("nav", { class: "tabs queue-views", "aria-label": "Views" });
   const jobs = makeJobs(name, { refresh, navigate, signal });
   const keys = makeKeys(name, { refresh, signal });
@@ -96,7 +94,6 @@ export function makeOverview(name, { feed, refresh, navigate, signal }) {
     );
     if (queue === null) return;
     isFair = queue.fair;
-    erasure.follow(queue.source);
     const texts = warningsOf(queue);
     warnings.hidden = texts.length === 0;
     renderWhenChanged(warnings, texts, () => texts.map((text) => element("p", { class: "alert", role: "alert" }, text)));
@@ -107,7 +104,7 @@ export function makeOverview(name, { feed, refresh, navigate, signal }) {
     if (view === "schedules") void schedules.show();
   };
   const head = queueHead(name, tags, [send, protection.node, pause.node]);
-  const node = element("div", { class: "panel-column" }, warnings, tiles, erasure.root, tabs, Object.values(views));
+  const node = element("div", { class: "panel-column" }, warnings, tiles, erasurePanel, tabs, Object.values(views));
   return { head, node, jobs, follow, listHref, plot, show };
 }
 

@@ -1,6 +1,7 @@
 /** The page for one work queue. It shows the queue's overview or one of its jobs, and refreshes that on each poll of the node feed. */
 import { dismissDialogs } from "../dialogs.js";
 import { element, setText } from "../dom.js";
+import { makeErasurePanel } from "../pages/erasure-panel.js";
 import { errorMessage, isDenied } from "../requests.js";
 import { queuesHref } from "../routes.js";
 import { describeQueue } from "./api.js";
@@ -40,11 +41,21 @@ export function showQueue(root, firstRoute, { feed, signal, navigate }) {
     overview.plot(value ?? null);
     if (status !== "fulfilled") return;
     queue = value;
+    if (queue !== null) erasure.follow(queue.source);
     showLoaded();
   };
   const problem = element("p", { class: "form-problem", role: "alert" });
   const missing = missingPanel();
-  const overview = makeOverview(name, { feed, refresh, navigate, signal });
+  /** A page reads a finished job only once, and a job's dialogs have its body too. */
+  const onErased = () => {
+    overview.jobs.noteErasure();
+    if (shown === overview) return;
+    dismissDialogs();
+    mount();
+    showLoaded();
+  };
+  const erasure = makeErasurePanel({ feed, signal, title: "Latest erasure in the source", showsCopies: true, onErased });
+  const overview = makeOverview(name, { feed, erasurePanel: erasure.root, refresh, navigate, signal });
 
   const openJobPage = () => {
     overview.jobs.leave();

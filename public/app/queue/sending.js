@@ -7,6 +7,7 @@ import { typedText } from "../typed-values.js";
 import { findJob, sendJob } from "./api.js";
 import { headerOf, ownIdOf } from "./job/job-facts.js";
 import { TAKEN_OVER_TEXT } from "./job/taken-over-id.js";
+import { isStillStored, NOT_STORED_TEXT } from "./still-stored.js";
 
 const COPY_TEXT =
   "It gets the same id, key, priority and headers, except pico-* headers such as a subject, schedule or file name. " +
@@ -83,6 +84,7 @@ export function openSendAgainDialog(name, job, onSent) {
     content: [element("p", {}, SEND_AGAIN_TEXT), deadNote],
     submitLabel: "Send",
     submit: async ({ isInDoubt }) => {
+      if (!(await isStillStored(name, job))) throw new Error(NOT_STORED_TEXT);
       const { ref, isIdTaken } = await sendAgain(name, job, id);
       showJob(name, ref, isIdTaken ? describeTakenId(isInDoubt) : SENT_TEXT);
       await onSent();

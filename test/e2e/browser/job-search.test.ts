@@ -219,7 +219,7 @@ describeInBrowser("finding jobs", () => {
       await button(page, "Resend 1 matching").click();
       await page.getByText("This includes 1 job that had succeeded").waitFor();
       await button(page, "Resend").click();
-      await page.getByText("Resent 0 finished jobs. 1 not sent, because a newer job has the same id.").waitFor();
+      await page.getByText("Resent 0 finished jobs. 1 not sent, because a newer job has the same id,").waitFor();
       expect(await jobsOf("orders", "ready")).toMatchObject([{ ...content, headers: expect.arrayContaining(content.headers) }]);
       expect([(await queue.receive({ max: 5 })).map(({ id }) => id), await dashboard.hasRun(page)]).toEqual([["first"], false]);
     },

@@ -171,6 +171,45 @@ describeInBrowser("removed records", () => {
     await photograph("queue");
   });
 
+  for (const [queue, settings] of Object.entries({ kept: {}, recorded: { keepFinishedMs: 0, finishedJobs: "/shop/ends" } })) {
+    pageTest(`an erased job that was ${queue} is not sent again, and leaves its page and a search`, async () => {
+      const path = `/_sys/queues/${queue}`;
+      const source = `/shop/${queue}`;
+      await call("PUT", path, { source, ...settings });
+      const keys = ["anna", "ben", "cora", "dan"];
+      for (const key of keys) await call("POST", `${path}/messages`, { body: `address of ${key}`, key, id: `order-${key}` });
+      const { messages } = await call("POST", `${path}/receive`, { max: keys.length });
+      await call("POST", `${path}/settle`, { ack: messages.map(({ receipt }) => receipt) });
+      const refOf = (key: string) => messages.find((job) => job.key === key).ref;
+      await eventually("the endings are stored", async () => (await call("GET", `${path}/finished`)).messages.length === 4, TEST_MS_MAX);
+
+      await visit(`#/queues/${queue}?job=${refOf("anna")}`);
+      await see("address of anna");
+      await erase(source, "anna");
+      await page.getByText("address of anna").waitFor({ state: "hidden" });
+      await visit(`#/queues/${queue}?tab=finished&search=key:ben`);
+      await see("address of ben");
+      await erase(source, "ben");
+      await page.getByText("address of ben").waitFor({ state: "hidden" });
+
+      // The page must not learn of these erasures first.
+      await page.route("**/_sys/erased/**", (route) => route.fulfill({ json: { appliedId: 0, latest: null } }));
+      await visit(`#/queues/${queue}?tab=finished&search=key:cora`);
+      await press("Resend 1 matching");
+      await erase(source, "cora");
+      await press("Resend");
+      await see("Resent 0 finished jobs. 1 not sent");
+      await visit(`#/queues/${queue}?job=${refOf("dan")}`);
+      await press("Send again");
+      await erase(source, "dan");
+      await press("Send");
+      await see("The job has been erased or has expired");
+      await leaveDialog("Cancel");
+      await page.unrouteAll({ behavior: "wait" });
+      expect(await call("GET", path)).toMatchObject({ ready: 0 });
+    });
+  }
+
   pageTest("a size limit is shown with the size that it applies to, and its confirmation says what it removes", async () => {
     await call("PUT", "/shop/logs", "", { "pico-partitions": "2" });
     await append("/shop/logs", 100, "k", "x".repeat(10_239));

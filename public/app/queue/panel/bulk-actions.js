@@ -100,7 +100,7 @@ const RESEND = {
   left: "(already resent, dead, with a repeated id or without a stored body)",
   apply: resend,
   wasApplied: () => true,
-  unchanged: "not sent, because a newer job has the same id",
+  unchanged: "not sent, because a newer job has the same id, or the job was erased or has expired",
   keepsOrder: true,
 };
 const ACTIONS = { ready: [CANCEL], leased: [CANCEL], delayed: [RUN, CANCEL], dead: [REDRIVE, DISCARD], done: [RESEND] };

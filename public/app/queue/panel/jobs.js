@@ -36,8 +36,9 @@ const SURVEY_INTERVAL_MS = 15_000;
 const NO_VIEW = { start: () => {}, content: () => ({ jobs: [], error: null, isLoading: false, back: null, forward: null }) };
 
 /**
- * `refresh` reloads the queue after an action. Returns `{ node, show(queue), follow(route), leave(), noteChange(jobs), focusJob(route) }`.
- * From `leave` to the next `follow`, the panel keeps its view and pauses its searches. It loads nothing before its first `follow` and `show`.
+ * `refresh` reloads the queue after an action. Returns `{ node, show(queue), follow(route), leave(), noteChange(jobs), noteErasure(),
+ * focusJob(route) }`. From `leave` to the next `follow`, the panel keeps its view and pauses its searches. It loads nothing before its first
+ * `follow` and `show`.
  */
 export function makeJobs(name, { refresh, navigate, signal }) {
   let route = null;
@@ -133,6 +134,14 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     nextSurveyAtMs = 0;
     void followUpOf(survey)?.follow(jobs);
     if (isDropped && !visibility.isHidden) openView();
+  };
+  /** Any tab may show erased jobs. */
+  const noteErasure = () => {
+    if (searches === null) return;
+    dropSurvey();
+    searches.clear();
+    isDropped = true;
+    if (!visibility.isHidden) openView();
   };
 
   const tabs = makeTabs(name);
@@ -255,7 +264,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     dropSurvey();
     searches?.clear();
   });
-  return { node, show, follow, leave, noteChange, focusJob };
+  return { node, show, follow, leave, noteChange, noteErasure, focusJob };
 }
 
 function showPageButton(button, label, turn) {

@@ -2,6 +2,7 @@
 import { formatCount, formatNumberOf } from "../../format.js";
 import { parseRef } from "../refs.js";
 import { canSendAgain, newJobId, sendAgain } from "../sending.js";
+import { isStillStored } from "../still-stored.js";
 import { sendOnce, wasResent } from "./resent-jobs.js";
 
 /** Returns the matches that are still to be sent, in the order in which they were first sent. */
@@ -37,8 +38,9 @@ export function describeResent(matches) {
   return length === 0 ? "" : `${formatCount(length)} already resent`;
 }
 
-/** Returns false if a newer job has this one's id. */
+/** Returns false if a newer job has this one's id, or if this one is no longer stored. */
 export async function resend(name, job) {
+  if (!(await isStillStored(name, job))) return false;
   const sent = await sendOnce(job, newJobId(), (id) => sendAgain(name, job, id));
   return sent?.isIdTaken !== true;
 }

@@ -90,7 +90,7 @@ export class FinishedScan {
     const range = { since: timeParameter(window.sinceMs), until: this.#untilMs && timeParameter(this.#untilMs) };
     const page = await searchPage(stream, { ...filter, of: "jobs", where: this.#where, ...range, cursor: window.cursor }, signal);
     for (const record of page.records) {
-      const job = toFinishedJob(record);
+      const job = toFinishedJob(record, stream);
       if (job === null || (filter.text && isAccidentalMatch(record, filter.text))) continue;
       window.matches.push({ job, appendedAtMs: record.timestamp });
       window.characters += record.body.length;

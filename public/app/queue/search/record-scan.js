@@ -34,8 +34,9 @@ export class RecordScan extends FinishedScan {
     try {
       const { records, next } = await searchPage(this.#stream, this.#request, signal);
       this.#request = next === null ? null : { ...this.#request, cursor: next };
+      const jobs = records.map((record) => toFinishedJob(record, this.#stream));
       // A dead job may have been redriven, and have a later record.
-      return records.map(toFinishedJob).filter((job) => job !== null && (this.#wantsDeath || job.outcome !== "dead"));
+      return jobs.filter((job) => job !== null && (this.#wantsDeath || job.outcome !== "dead"));
     } catch (error) {
       if (!(error instanceof RequestError) || error.status !== 404) throw error;
       this.isDone = true;
