@@ -26,7 +26,9 @@ function sentencesOf(noun, { total, isCut, uncheckedCount, failedCount, isShortO
   if (uncheckedCount > 0)
     sentences.push(`This sort is incomplete: ${formatCount(uncheckedCount)} of ${all} were not checked, and may belong here.`);
   if (uncheckedCount > 0 && isShortOfMemory) sentences.push("The node is short of memory, so each refresh checks only some more.");
-  if (failedCount > 0) sentences.push(`${formatCount(failedCount)} of ${all} could not be read, and come last.`);
+  // Other rows may lack their figures too, but the node knows their place without those.
+  if (failedCount > 0)
+    sentences.push(`This sort is incomplete: the place of ${formatCount(failedCount)} of ${all} is unknown, so they are listed last.`);
   if (sentences.length === 0) sentences.push(`Sorted across all ${all}.`);
   if (readAtMs !== null) sentences.push(`The figures are from ${formatClock(readAtMs)}.`);
   return sentences;
