@@ -23,6 +23,7 @@ test("a rerun replaces a dead job with one that has the earlier steps, as its pr
   queue = await queue.restart();
   expect(await rerun(queue, ref, { from: "parse", body: "fixed" })).toBe(second);
   expect(await queue.job(ref)).toMatchObject({ state: "done", outcome: "cancelled", duplicateOf: second });
+  expect((await queue.call("GET", "/messages?state=done")).messages).toMatchObject([{ ref, outcome: "cancelled", replacedBy: second }]);
   expect(await recordsOf(queue, second)).toEqual(["step download"]);
   const delivered = await queue.receiveOne();
   expect(delivered).toMatchObject({ ref: second, body: "fixed" });
