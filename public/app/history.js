@@ -11,7 +11,16 @@ const PAUSE_MS_MAX = 40_000;
 /** Calls `onHistory` now and after each sample, or `onFailure` if the request fails. It stops if the token may not read the history. */
 export function watchHistory(query, { feed, signal }, onHistory, onFailure = () => {}) {
   let dueMs = 0;
+  let latestStartMs = feed.activity?.startedAtMs ?? null;
+  /** What a node had checked before its restart no longer holds. */
+  const noteRestart = () => {
+    const startedAtMs = feed.activity?.startedAtMs ?? null;
+    if (startedAtMs === null || startedAtMs <= (latestStartMs ?? 0)) return;
+    if (latestStartMs !== null && dueMs < Number.POSITIVE_INFINITY) dueMs = 0;
+    latestStartMs = startedAtMs;
+  };
   const refresh = async () => {
+    noteRestart();
     if (performance.now() < dueMs || document.hidden || feed.denials.has("cluster")) return;
     dueMs = performance.now() + INTERVAL_MS;
     const [{ value, reason }] = await Promise.allSettled([sendForJson(`/admin/history${encodeQuery(query)}`, { signal })]);

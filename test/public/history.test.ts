@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { eventually } from "../support/eventually.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app", path));
-const { plotHistory } = await load("history.js");
+const { plotHistory, watchHistory } = await load("history.js");
 const { noteNodeTime } = await load("node-clock.js");
 
 afterEach(() => {
@@ -31,4 +31,19 @@ test.each([
   await eventually("the history is drawn", () => show.mock.calls.length > 0);
   plot(values);
   expect(show.mock.lastCall?.[0].map(({ rate }) => rate)).toEqual(drawn);
+});
+
+test("the history is read again at once after a restart, but not when an older node responds", async () => {
+  Object.assign(globalThis, { document: { hidden: false } });
+  const fetched = spyOn(globalThis, "fetch").mockImplementation(async () => Response.json({ samples: [] }));
+  const feed = { denials: new Map(), link: "live", activity: { startedAtMs: 2000 }, listen: mock() };
+  watchHistory({}, { feed, signal: new AbortController().signal }, () => {});
+  const [[poll]] = feed.listen.mock.calls;
+  const counts = [];
+  for (const startedAtMs of [2000, 1000, 3000, 3000]) {
+    feed.activity = { startedAtMs };
+    await poll();
+    counts.push(fetched.mock.calls.length);
+  }
+  expect(counts).toEqual([1, 1, 2, 2]);
 });

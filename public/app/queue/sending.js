@@ -11,7 +11,7 @@ import { isStillStored, NOT_STORED_TEXT } from "./still-stored.js";
 
 const COPY_TEXT =
   "It gets the same id, key, priority and headers, except pico-* headers such as a subject, schedule or file name. " +
-  "It runs from the start and without its old delay, and no other reader of the source gets it.";
+  "It runs from the start, without its old delay and any messages or signals that it got, and no other reader of the source gets it.";
 export const SEND_AGAIN_TEXT = `A new job is sent with the same body. ${COPY_TEXT}`;
 /** The server knows this prefix, and lets such an id outlast its job's death. */
 const GENERATED_ID_PREFIX = "pico-dashboard-";
