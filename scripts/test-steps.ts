@@ -70,7 +70,7 @@ const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster
  * suites, so that nodes are also tested with the runtime's own settings.
  */
 const processes: Stage = [
-  onChangeOf(PATHS.dashboard, tuned(program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 75, 40))),
+  onChangeOf(PATHS.dashboard, tuned(program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 75, 60))),
   onChangeOf(PATHS.python, tuned(program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30))),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 25, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
