@@ -19,6 +19,7 @@ const { noticeOf } = await load("job/job-notice.js");
 const { describeSuccesses, selectForResend } = await load("panel/resend.js");
 const { REMEMBERED_JOBS_MAX, sendOnce, wasResent } = await load("panel/resent-jobs.js");
 const { ownIdOf, titleOf } = await load("job/job-facts.js");
+const { isStillStored } = await load("still-stored.js");
 const { canSendAgain, describeFateOfDead } = await load("sending.js");
 
 afterEach(() => mock.restore());
@@ -157,6 +158,18 @@ test("a job whose id was taken counts as resent only if an earlier request may h
   await expect(sendOnce(jobs[1], "id", () => Promise.reject(new Error("no response")))).rejects.toThrow("no response");
   for (const job of jobs) await sendOnce(job, "id", () => ({ isIdTaken: true }));
   expect(jobs.map(wasResent)).toEqual([false, true]);
+});
+
+test("a job that only its page still has is not sent again after an erasure that may have reached it", async () => {
+  spyOn(globalThis, "fetch").mockImplementation(async (path) =>
+    Response.json(String(path).includes("/_sys/erased/") ? { appliedId: 0, latest: { startedAtMs: 2000 } } : { source: "/orders" }),
+  );
+  const jobs = [
+    { key: "anna", timestamp: 1000 },
+    { key: "anna", timestamp: 3000 },
+    { key: null, timestamp: 1000 },
+  ];
+  expect(await Promise.all(jobs.map((job) => isStillStored("orders", job)))).toEqual([false, true, true]);
 });
 
 test("a resend takes one of the SQS messages that share a group and a deduplication id", () => {

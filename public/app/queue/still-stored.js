@@ -1,14 +1,26 @@
 /** A page keeps its copy of a finished job. That must not bring back a body which has been erased since it was read. */
-import { RequestError } from "../requests.js";
+import { RequestError, sendForJson } from "../requests.js";
+import { encodeName } from "../routes.js";
 import { readRecords } from "../streams-api.js";
-import { findJobOrAbsence } from "./api.js";
+import { describeQueue, findJobOrAbsence } from "./api.js";
 
-export const NOT_STORED_TEXT = "The job has been erased or has expired since this page read it, so nothing was sent.";
+export const NOT_STORED_TEXT = "The job has been erased or has expired, or the page cannot rule that out, so nothing was sent.";
 
-/** Reads the job again from where the page has got it. A job that is neither kept nor recorded has no such place, and passes. */
-export async function isStillStored(name, { ref, isKept, recordPlace }) {
+/** Reads the job again from where the page has got it. A job that has ended on its page may be neither kept nor recorded. */
+export async function isStillStored(name, job) {
+  const { ref, isKept, recordPlace } = job;
   if (recordPlace !== undefined) return hasRecord(recordPlace);
-  return isKept !== true || (await findJobOrAbsence(name, ref)).isKept === true;
+  if (isKept) return (await findJobOrAbsence(name, ref)).isKept === true;
+  return !(await mayBeErased(name, job));
+}
+
+/** An erasure does not reveal its keys, so any that has begun since the job's send counts. None applies to a job without a key. */
+async function mayBeErased(name, { key, key_b64: encodedKey, timestamp }) {
+  if ((key ?? encodedKey ?? null) === null) return false;
+  const queue = await describeQueue(name);
+  if (queue === null) return true;
+  const { appliedId, latest } = (await sendForJson(`/pico/_sys/erased${encodeName(queue.source)}`)).value;
+  return latest === null ? appliedId > 0 : latest.startedAtMs >= timestamp;
 }
 
 async function hasRecord({ stream, segment, seq }) {

@@ -84,7 +84,7 @@ export function makeJobButtons(name, onChanged, currentSignal, { isOnPage = fals
       ].filter(Boolean);
     }
     const replaceSignal = () => openAfterLookup(openReplaceSignalDialog);
-    const sendEarly = () => openEarlySignalDialog(name, job, refresh);
+    const sendEarly = () => openEarlySignalDialog(name, job, queue, refresh);
     return [
       isOnPage && job.state !== "dead" && !canReplaceSignal(job) && actionButton("Send signal", REQUESTS.signalJob, sendEarly),
       canReplaceSignal(job) && actionButton("Replace signal", REQUESTS.signalJob, replaceSignal),
