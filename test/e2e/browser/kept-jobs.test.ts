@@ -235,16 +235,15 @@ describeInBrowser("kept jobs", () => {
       const queue = await createQueue("private", { finishedJobs: "/private-ends", leaseMs: HOUR_MS });
       await queue.send("address", { key: "anna", id: "order-20" });
       await queue.work(() => {}, { untilEmpty: true });
+      // The lookup waits until the job is kept. An erasure before that would find no copy.
+      await queue.job({ id: "order-20" }).describe();
       await queue.send("address", { key: "anna" });
       await queue.receive();
       await client.stream("/private").erase("anna", { until: "unreadable" });
       // The queue may trim its source while the page reads it.
       dashboard.expectFailures(/status of 410 .*\/pico\/private\?/);
       const page = await dashboard.open("#/streams/private");
-      await page
-        .getByRole("list", { name: "Reached", exact: true })
-        .getByText("1 finished job")
-        .waitFor();
+      await page.getByRole("list", { name: "Reached", exact: true }).getByText("1 finished job").waitFor();
       await visit(page, "#/streams/private-ends");
       await page.getByText("for the copies of erased jobs. 1 record erased.").waitFor();
       await visit(page, "#/queues/private?tab=finished");
