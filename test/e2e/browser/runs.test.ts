@@ -161,6 +161,12 @@ describeInBrowser("runs", () => {
       expect(await waiting.getByRole("listitem").count()).toBe(1);
       await page.locator(".job-progress").getByText("40 %").waitFor();
 
+      // A signal would keep the message from being taken.
+      const messagePage = await open(queueHash("chats", `job=${unanswered}`));
+      await messagePage.getByRole("button", { name: "Cancel", exact: true }).waitFor();
+      expect(await messagePage.getByRole("button", { name: "Send signal" }).count()).toBe(0);
+      await messagePage.close();
+
       await workUntilTaken(unanswered);
       await stepsIn(page).getByText("anyone there?").waitFor();
       await waiting.waitFor({ state: "hidden" });

@@ -20,9 +20,6 @@ const TOO_LATE_TEXT = "It is too late: the job has ended, or this wait has timed
 const UNDECIDED_TEXT =
   "This wait has timed out or got another value. If that value is invalid, send this one again once the job has failed.";
 const IN_DOUBT_TEXT = "The job is past this wait. Its timeline shows whether it has got the signal from the earlier request.";
-const MESSAGE_TEXT =
-  "If this job is a message for an earlier job of its key, signal that job instead. " +
-  "A job with a signal is never taken as a message, and holds up the messages behind it.";
 const FINAL_TEXT =
   "The signal cannot be replaced. The job has stored steps that may depend on the signal, " +
   "so change the handler to accept its value and redrive the job, or discard the job.";
@@ -47,13 +44,10 @@ export async function openSignalDialog(queue, job, refresh) {
 }
 
 /** For a job that is not known to wait for a signal, so the user names it. */
-export function openEarlySignalDialog(queue, job, { ordered }, refresh) {
+export function openEarlySignalDialog(queue, job, refresh) {
   const name = textInput();
   const { node, value } = makeValueField();
-  const hasKey = (job.key ?? job.key_b64 ?? null) !== null;
-  const mayBeMessage = ordered && hasKey && job.state !== "leased" && job.wait === undefined && job.call === undefined;
   const content = [
-    mayBeMessage && element("p", { class: "warning" }, MESSAGE_TEXT),
     element("p", {}, "The job keeps the signal until it waits for that name. It cannot be undone."),
     field("Signal", name, "The name that the handler waits for. The name of a sleep ends that sleep."),
     node,

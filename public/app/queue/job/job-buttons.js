@@ -84,9 +84,10 @@ export function makeJobButtons(name, onChanged, currentSignal, { isOnPage = fals
       ].filter(Boolean);
     }
     const replaceSignal = () => openAfterLookup(openReplaceSignalDialog);
-    const sendEarly = () => openEarlySignalDialog(name, job, queue, refresh);
+    const sendEarly = () => openEarlySignalDialog(name, job, refresh);
+    const takesEarlySignal = isOnPage && job.state !== "dead" && !canReplaceSignal(job) && !mayBeMessage(job, queue);
     return [
-      isOnPage && job.state !== "dead" && !canReplaceSignal(job) && actionButton("Send signal", REQUESTS.signalJob, sendEarly),
+      takesEarlySignal && actionButton("Send signal", REQUESTS.signalJob, sendEarly),
       canReplaceSignal(job) && actionButton("Replace signal", REQUESTS.signalJob, replaceSignal),
       canRetry(job) && actionButton(RETRY_LABELS[job.state], job.state === "dead" ? REQUESTS.redriveJob : REQUESTS.retryJob, retry),
       job.state === "dead" && actionButton("Edit", REQUESTS.rerunJob, edit),
@@ -97,7 +98,7 @@ export function makeJobButtons(name, onChanged, currentSignal, { isOnPage = fals
     job = current;
     queue = description;
     const offers = [job.state, job.wait?.type === "wait" && job.wait.name, canRetry(job), canSendAgain(job), canReplaceSignal(job)];
-    renderWhenChanged(node, offers, makeButtons);
+    renderWhenChanged(node, [...offers, isOnPage && mayBeMessage(job, queue)], makeButtons);
   };
   return { node, show };
 }
@@ -111,6 +112,12 @@ async function redrive(name, letter) {
 /** A retry does not end a call, and would fire a timeout that races with it. */
 function canRetry({ state, call }) {
   return state === "dead" || (state === "delayed" && call === undefined);
+}
+
+/** A job with a signal is never taken as a message, and would hold up the messages behind it. */
+function mayBeMessage(job, { ordered }) {
+  const hasKey = (job.key ?? job.key_b64 ?? null) !== null;
+  return ordered && hasKey && job.state !== "leased" && job.wait === undefined && job.call === undefined;
 }
 
 function canReplaceSignal(job) {
